@@ -133,12 +133,12 @@ impl fmt::Display for MessageId {
     /// Formats the id as a ULID: 26 characters of Crockford's base 32.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let value = u128::from_be_bytes(self.0);
-        for shift in (0..26).rev() {
-            let digit = (value >> (shift * 5)) & 31;
-            let index = usize::try_from(digit).expect("five bits");
-            write!(f, "{}", char::from(ALPHABET[index]))?;
+        let mut text = [0; 26];
+        for (place, character) in text.iter_mut().rev().enumerate() {
+            let digit = (value >> (place * 5)) & 31;
+            *character = ALPHABET[usize::try_from(digit).expect("five bits")];
         }
-        Ok(())
+        f.write_str(str::from_utf8(&text).expect("the alphabet is ASCII"))
     }
 }
 

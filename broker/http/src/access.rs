@@ -9,7 +9,7 @@
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
@@ -21,7 +21,7 @@ use qwerq_broker::token::{Principal, Tokens};
 use qwerq_proto::ErrorCode;
 use qwerq_web::peer::Peer;
 
-use super::login::{Logins, end_with_login};
+use super::login::{Logins, end_with_login, uses_login};
 use super::problem::Problem;
 
 /// The methods and headers that CORS allows. A test compares the headers with those of the OpenAPI
@@ -197,15 +197,15 @@ pub(crate) async fn without_token(
         access.check_name(request)?;
         access.check_origin(request).map(|()| None)
     };
-    guarded(&access, request, |request| next.run(request), checks).await
+    guarded(&access, Box::new(request), |request| next.run(*request), checks).await
 }
 
 /// Middleware for all other routes: it checks the token first, or the host name if the broker has
 /// no tokens.
 pub(crate) fn guard<F: Future<Output = Response>>(
     access: &Access,
-    request: Request,
-    next: impl FnOnce(Request) -> F,
+    request: Box<Request>,
+    next: impl FnOnce(Box<Request>) -> F,
 ) -> impl Future<Output = Response> {
     let checks = |access: &Access, request: &Request| {
         let principal = access.check_token(request)?;
@@ -249,8 +249,8 @@ async fn authorize(access: &Access, request: &mut Request, checks: Checks) -> Re
 /// Runs `checks` and then the handler, and handles CORS.
 async fn guarded<F: Future<Output = Response>>(
     access: &Access,
-    mut request: Request,
-    next: impl FnOnce(Request) -> F,
+    mut request: Box<Request>,
+    next: impl FnOnce(Box<Request>) -> F,
     checks: Checks,
 ) -> Response {
     let foreign = access.allowed_origin(&request).filter(|_| !is_forwarded(&request));
@@ -258,10 +258,12 @@ async fn guarded<F: Future<Output = Response>>(
         // A browser sends no token with a preflight, so the preflight is answered before the token
         // is checked. It reveals only which origins are allowed.
         _ if foreign.is_some() && is_preflight(&request) => preflight(),
-        Ok(()) => end_with_login(access, request, next).await,
+        // The rare branches are boxed, so that the future of every other request stays small.
+        Ok(()) if uses_login(&request) => Box::pin(end_with_login(access, request, next)).await,
+        Ok(()) => next(request).await,
         Err(problem) => {
             let address = token_sender(&request);
-            refused(access, address, problem).await
+            Box::pin(refused(access, address, problem)).await
         }
     };
     match foreign {
@@ -335,6 +337,26 @@ fn foreign_host(host: &str) -> Problem {
 
 /// Adds the security headers for browsers to a response.
 pub(crate) fn add_security_headers(headers: &mut HeaderMap) {
+    /// The headers of a response that has only a content type. Copying them is much faster than
+    /// inserting them.
+    static USUAL: LazyLock<HeaderMap> = LazyLock::new(|| {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(""));
+        insert_security_headers(&mut headers);
+        headers
+    });
+
+    match headers.get(header::CONTENT_TYPE).filter(|_| headers.len() == 1) {
+        Some(content_type) => {
+            let mut usual = USUAL.clone();
+            *usual.get_mut(header::CONTENT_TYPE).expect("it has one") = content_type.clone();
+            *headers = usual;
+        }
+        None => insert_security_headers(headers),
+    }
+}
+
+fn insert_security_headers(headers: &mut HeaderMap) {
     for (name, value) in [
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::X_FRAME_OPTIONS, "DENY"),

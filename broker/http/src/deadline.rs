@@ -20,14 +20,14 @@ pub(crate) async fn with_timeout(
     request: Request,
     next: Next,
 ) -> Response {
-    run(limit, request, async |request| Ok(next.run(request).await)).await
+    run(limit, Box::new(request), async |request| Ok(next.run(*request).await)).await
 }
 
 /// Runs `handle`, and responds with a timeout error if it takes longer than `limit`.
 pub(crate) async fn run<F: Future<Output = Result<Response, Problem>>>(
     limit: Duration,
-    request: Request,
-    handle: impl FnOnce(Request) -> F,
+    request: Box<Request>,
+    handle: impl FnOnce(Box<Request>) -> F,
 ) -> Response {
     match within(limit, request, handle).await {
         Ok(response) => response.unwrap_or_else(Problem::into_response),

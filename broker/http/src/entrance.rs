@@ -54,10 +54,10 @@ impl Entrance {
         (request.method() == Method::POST).then_some(at)
     }
 
-    async fn run_directly(self: Arc<Self>, at: usize, request: Request) -> Response {
+    async fn run_directly(self: Arc<Self>, at: usize, request: Box<Request>) -> Response {
         let state = &self.state;
         let route = &self.direct[at];
-        let handle = |request| route.handler.run(request, state);
+        let handle = |request: Box<Request>| route.handler.run(*request, state);
         let rest = |request| middleware::rest(state, route.timeout, request, handle);
         let guarded = |request| access::guard(state.access(), request, rest);
         middleware::all(&state.broker, request, guarded).await
@@ -69,7 +69,7 @@ impl Handler for Entrance {
         let sender = self.state.forwarder.sender(peer, request.headers());
         request.extensions_mut().insert(sender);
         match self.direct_route(&request) {
-            Some(at) => Box::pin(self.run_directly(at, request)),
+            Some(at) => Box::pin(self.run_directly(at, Box::new(request))),
             None => Box::pin(async move { self.router.call(request).await.into_response() }),
         }
     }

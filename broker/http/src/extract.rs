@@ -4,13 +4,14 @@
 //! them checks the Content-Type. A form on another site can send a body without a preflight, but
 //! only as form data or text.
 
+use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
 use qwerq_broker::front_end::{Caller, ClientId, LocalSession};
@@ -163,7 +164,29 @@ impl<S: Send + Sync> FromRequest<S> for RawBody {
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &S) -> Result<RawBody, Problem> {
-        let Some(kind) = BodyKind::of(request.headers()) else {
+        let (head, body) = request.into_parts();
+        RawBody::read(&head, body).await
+    }
+}
+
+/// A request's headers, and its body or the reason why that was refused. Unlike the extractor
+/// `HeaderMap`, it does not copy the headers.
+#[derive(Debug)]
+pub(crate) struct HeadersAndBody(pub(crate) HeaderMap, pub(crate) Result<RawBody, Problem>);
+
+impl<S: Send + Sync> FromRequest<S> for HeadersAndBody {
+    type Rejection = Infallible;
+
+    async fn from_request(request: Request, _: &S) -> Result<HeadersAndBody, Infallible> {
+        let (head, body) = request.into_parts();
+        let body = RawBody::read(&head, body).await;
+        Ok(HeadersAndBody(head.headers, body))
+    }
+}
+
+impl RawBody {
+    async fn read(head: &Parts, body: Body) -> Result<RawBody, Problem> {
+        let Some(kind) = BodyKind::of(&head.headers) else {
             let what = "POST, PUT and PATCH take application/json, application/x-protobuf or \
                 application/octet-stream";
             return Err(content_type(what));
@@ -171,7 +194,6 @@ impl<S: Send + Sync> FromRequest<S> for RawBody {
 
         let entries_memory: fn(&[u8]) -> _ =
             if kind == BodyKind::Json { json_lists::check_body } else { |_| Ok(0) };
-        let (head, body) = request.into_parts();
         read_body(head.extensions.get(), &head.headers, body, entries_memory).await.map(RawBody)
     }
 }
@@ -313,7 +335,8 @@ pub(crate) fn user_agent(headers: &HeaderMap) -> ClientId<'_> {
 
 fn agent_name(headers: &HeaderMap) -> &str {
     // A page cannot set its User-Agent, which would name the browser.
-    if headers.contains_key("qwerq-dashboard") { "dashboard" } else { client_name(headers, "http") }
+    const DASHBOARD: HeaderName = HeaderName::from_static("qwerq-dashboard");
+    if headers.contains_key(DASHBOARD) { "dashboard" } else { client_name(headers, "http") }
 }
 
 /// Returns the caller that the access check authenticated.

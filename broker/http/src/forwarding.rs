@@ -5,7 +5,7 @@
 
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::{Method, header};
+use axum::http::Method;
 use axum::response::Response;
 use qwerq_broker::front_end::Broker;
 use qwerq_proto::ErrorCode;
@@ -14,6 +14,7 @@ use qwerq_web::peer::Peer;
 
 use crate::HttpState;
 use crate::extract::read_body;
+use crate::login::uses_login;
 use crate::problem::Problem;
 use crate::route::queue_and_rest;
 
@@ -54,7 +55,7 @@ fn kind_of(request: &Request) -> Option<Kind> {
 /// Forwards a request that has passed the access checks, if it is one of a publisher or a worker.
 pub(crate) async fn forward(state: &HttpState, request: Request) -> Result<Place, Problem> {
     // Only this node knows its logins.
-    let uses_login = state.has_tokens() && !request.headers().contains_key(header::AUTHORIZATION);
+    let uses_login = uses_login(&request);
     let peer = request.extensions().get::<Peer>().cloned();
     let (Some(kind), Some(peer), false) = (kind_of(&request), peer, uses_login) else {
         return Ok(Place::Here(request));

@@ -184,15 +184,15 @@ fn router(state: HttpState) -> (Router, OpenApi) {
     let access = state.access();
     let rest = |timeout| {
         let step = move |State(state): State<HttpState>, request: Request, next: Next| async move {
-            middleware::rest(&state, timeout, request, |request| next.run(request)).await
+            middleware::rest(&state, timeout, Box::new(request), |request| next.run(*request)).await
         };
         from_fn_with_state(state.clone(), step)
     };
     let guard = async |State(state): State<HttpState>, request: Request, next: Next| {
-        access::guard(state.access(), request, |request| next.run(request)).await
+        access::guard(state.access(), Box::new(request), |request| next.run(*request)).await
     };
     let around_all = async |State(state): State<HttpState>, request: Request, next: Next| {
-        middleware::all(&state.broker, request, |request| next.run(request)).await
+        middleware::all(&state.broker, Box::new(request), |request| next.run(*request)).await
     };
     let when_ready = || from_fn_with_state(state.broker.clone(), middleware::when_ready);
     let long_polls = api::long_poll_routes().route_layer(rest(api::LONG_POLL_TIMEOUT));

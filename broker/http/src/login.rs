@@ -139,22 +139,21 @@ fn digest(id: &str) -> [u8; 32] {
     Sha256::digest(id).into()
 }
 
+/// Whether a request that has passed the access check was authenticated by its login cookie.
+pub(crate) fn uses_login(request: &Request) -> bool {
+    let caller = request.extensions().get::<Arc<Caller>>();
+    caller.is_some_and(|caller| !matches!(caller.principal, Principal::Anonymous(_)))
+        && !request.headers().contains_key(header::AUTHORIZATION)
+}
+
 /// Runs a request after the access check. A request that was authenticated by a login, such as a
 /// waiting fetch, is cancelled when the login ends. A WebSocket outlives its request, so it gets
 /// the [`LoginEnd`] and must watch it itself.
 pub(crate) async fn end_with_login<F: Future<Output = Response>>(
     access: &Access,
-    mut request: Request,
-    next: impl FnOnce(Request) -> F,
+    mut request: Box<Request>,
+    next: impl FnOnce(Box<Request>) -> F,
 ) -> Response {
-    let needs_token = request
-        .extensions()
-        .get::<Arc<Caller>>()
-        .is_some_and(|caller| !matches!(caller.principal, Principal::Anonymous(_)));
-    if !needs_token || request.headers().contains_key(header::AUTHORIZATION) {
-        return next(request).await;
-    }
-
     if let Some(end) = access
         .logins()
         .find(&request, |login| LoginEnd { until: login.until, alive: login.alive.subscribe() })

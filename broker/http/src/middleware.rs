@@ -2,7 +2,8 @@
 //!
 //! For each request, every axum layer clones all the layers beneath it, so the cost grows with the
 //! square of their number. Add a step to one of these functions instead of adding a layer.
-//! `entrance.rs` calls `all` and `rest` without the router.
+//! `entrance.rs` calls `all` and `rest` without the router. They take the request in a box, because
+//! each of their futures would otherwise hold a copy of it while the handler waits.
 
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ use crate::{HttpState, access, deadline, denials, reveal};
 /// Middleware for all routes. It adds the security headers, and audits refused requests.
 pub(crate) async fn all<F: Future<Output = Response>>(
     broker: &Broker,
-    request: Request,
-    next: impl FnOnce(Request) -> F,
+    request: Box<Request>,
+    next: impl FnOnce(Box<Request>) -> F,
 ) -> Response {
     let peer = request.extensions().get::<Peer>().map(|peer| peer.address);
     let mut response = next(request).await;
@@ -36,16 +37,16 @@ pub(crate) async fn all<F: Future<Output = Response>>(
 pub(crate) async fn rest<F: Future<Output = Response>>(
     state: &HttpState,
     timeout: Duration,
-    request: Request,
-    next: impl FnOnce(Request) -> F,
+    request: Box<Request>,
+    next: impl FnOnce(Box<Request>) -> F,
 ) -> Response {
-    let steps = async |mut request: Request| {
+    let steps = async |mut request: Box<Request>| {
         check_ready(&state.broker)?;
         if state.broker.may_follow() {
             // Boxed, so that the future of every other request stays small.
-            match Box::pin(forwarding::forward(state, request)).await? {
+            match Box::pin(forwarding::forward(state, *request)).await? {
                 Place::Leader(response) => return Ok(response),
-                Place::Here(returned) => request = returned,
+                Place::Here(returned) => request = Box::new(returned),
             }
         }
         reveal::take(&mut request)?;

@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::http::header::AsHeaderName;
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderValue, Method, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use axum::response::Response;
 use bytes::Bytes;
 use qwerq_broker::front_end::{Caller, ClientId, Phase, Task};
@@ -36,7 +36,7 @@ const RECEIVE: &str = "ReceiveMessage";
 const EMPTY_ANSWER_DELAY: Duration = Duration::from_millis(100);
 
 /// SQS maps this header to the system attribute `AWSTraceHeader`.
-const TRACE_ID: &str = "x-amzn-trace-id";
+const TRACE_ID: HeaderName = HeaderName::from_static("x-amzn-trace-id");
 
 /// A request whose body has been read.
 #[derive(Clone, Copy)]
@@ -161,8 +161,7 @@ async fn run(
         endpoint,
         session: peer.sessions().get(broker, &caller, ClientId::named(client)),
         peer,
-        location: location(head, peer),
-        path: head.uri.path(),
+        head,
         trace_id: text_of(&head.headers, TRACE_ID),
     };
     let result = actions::run(&mut call, &action, &parameters).await?;
@@ -206,7 +205,7 @@ fn not_forwarded(failure: Failure) -> Error {
 }
 
 /// Returns the scheme and host that the client used, even through a proxy, for building queue URLs.
-fn location<'a>(head: &'a Parts, peer: &Peer) -> Location<'a> {
+pub(crate) fn location<'a>(head: &'a Parts, peer: &Peer) -> Location<'a> {
     const HOST_BYTES_MAX: usize = 300;
     let host = text_of(&head.headers, header::HOST)
         .filter(|host| host.len() <= HOST_BYTES_MAX && host.parse::<Authority>().is_ok());

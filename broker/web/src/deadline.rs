@@ -1,6 +1,7 @@
 //! Times out slow requests, and reports whether they may have taken effect. The front end chooses
 //! the HTTP status.
 
+use std::borrow::BorrowMut;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
@@ -25,20 +26,12 @@ pub enum Overdue {
 ///
 /// # Errors
 /// Returns [`Overdue`] if the request takes longer than `limit`.
-pub async fn within<F: Future>(
+pub async fn within<R: BorrowMut<Request>, F: Future>(
     limit: Duration,
-    request: Request,
-    run: impl FnOnce(Request) -> F,
+    mut request: R,
+    run: impl FnOnce(R) -> F,
 ) -> Result<F::Output, Overdue> {
-    let mut unread = Weak::new();
-    let request = request.map(|body| {
-        if body.is_end_stream() {
-            return body;
-        }
-        let alive = Arc::new(());
-        unread = Arc::downgrade(&alive);
-        Body::new(Unread { body, _alive: alive })
-    });
+    let unread = watch(request.borrow_mut().body_mut());
 
     // Pinned outside the timeout, so that a body that is still being read stays alive for the check
     // below.
@@ -61,6 +54,17 @@ pub async fn within<F: Future>(
          check before you repeat it"
     );
     Err(Overdue::Unfinished(ErrorCode::Timeout.with(text)))
+}
+
+/// Returns a reference that is alive until the body has been read or dropped.
+fn watch(body: &mut Body) -> Weak<()> {
+    if body.is_end_stream() {
+        return Weak::new();
+    }
+    let alive = Arc::new(());
+    let unread = Arc::downgrade(&alive);
+    *body = Body::new(Unread { body: std::mem::take(body), _alive: alive });
+    unread
 }
 
 /// A body that signals when it is dropped. A handler drops its body, read or not, before it acts.

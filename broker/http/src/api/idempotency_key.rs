@@ -1,11 +1,11 @@
 //! The header `Idempotency-Key`, which makes a publish safe to repeat.
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderName};
 use qwerq_proto::{ErrorCode, numbered_key, wire};
 
 use crate::problem::Problem;
 
-const HEADER: &str = "idempotency-key";
+const HEADER: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// The key of a whole request, if it has one.
 pub(super) struct IdempotencyKey<'a>(Option<&'a str>);

@@ -15,8 +15,8 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::HttpState;
 use crate::extract::{
-    BodyKind, OneOrMany, Path, Query, QueueName, RawBody, Sender, Session, parse_element,
-    parse_one_or_many, user_agent,
+    BodyKind, HeadersAndBody, OneOrMany, Path, Query, QueueName, RawBody, Sender, Session,
+    parse_element, parse_one_or_many, user_agent,
 };
 use crate::problem::{Problem, status_of};
 
@@ -136,8 +136,7 @@ pub(crate) async fn publish(
     sender: Sender,
     QueueName(queue): QueueName,
     Query(query): Query<PublishQuery>,
-    headers: HeaderMap,
-    body: Result<RawBody, Problem>,
+    HeadersAndBody(headers, body): HeadersAndBody,
 ) -> Result<Response, Problem> {
     let session = sender.session(&state, user_agent(&headers));
     // A message that is refused here never reaches the broker, so record the refusal here.

@@ -56,7 +56,7 @@ pub(super) async fn sources(call: &mut Call<'_>, request: Request) -> Result<Sou
             .filter(|view| Settings(view).dead_letter_queue().as_ref() == Some(&name.queue));
         let known = view.filter(|_| call.session.caller().principal.knows(source));
         return Ok(Sources {
-            queue_urls: known.map(|_| call.location.url(source)).into_iter().collect(),
+            queue_urls: known.map(|_| call.location().url(source)).into_iter().collect(),
             next_token: None,
         });
     }
@@ -86,7 +86,7 @@ async fn page(call: &Call<'_>, request: &Request, wanted: QueueNames) -> Result<
     names.truncate(limit);
     let next_token = names.last().filter(|_| has_more).map(|last| format!("{TOKEN_PREFIX}{last}"));
     Ok(Queues {
-        queue_urls: names.iter().map(|name| call.location.url(name)).collect(),
+        queue_urls: names.iter().map(|name| call.location().url(name)).collect(),
         next_token,
     })
 }

@@ -18,6 +18,7 @@ pub(crate) mod tags;
 
 use std::sync::Arc;
 
+use axum::http::request::Parts;
 use qwerq_broker::front_end::{LocalSession, Phase, QueueView};
 use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, Opcode, excerpt};
@@ -25,10 +26,10 @@ use qwerq_web::peer::Peer;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::Endpoint;
 use crate::error::{Error, Kind, does_not_exist};
 use crate::names::{Location, QueueName};
 use crate::parameter::missing;
+use crate::{Endpoint, request};
 pub(crate) use attempts::Attempts;
 pub(crate) use move_tasks::MoveTasks;
 
@@ -37,9 +38,7 @@ pub(crate) struct Call<'a> {
     pub(crate) endpoint: &'a Arc<Endpoint>,
     pub(crate) session: LocalSession,
     pub(crate) peer: &'a Peer,
-    pub(crate) location: Location<'a>,
-    /// The URL path, which names the queue if the parameters do not.
-    pub(crate) path: &'a str,
+    pub(crate) head: &'a Parts,
     /// The header `X-Amzn-Trace-Id`.
     pub(crate) trace_id: Option<&'a str>,
 }
@@ -110,10 +109,16 @@ struct OfQueue {
 }
 
 impl Call<'_> {
+    /// Returns where the client has reached the broker, for building URLs and ARNs.
+    fn location(&self) -> Location<'_> {
+        request::location(self.head, self.peer)
+    }
+
     /// Returns the queue named by the `QueueUrl` parameter, or else by the path.
     fn name(&self, queue_url: Option<&str>) -> Result<QueueName, Error> {
-        let url =
-            queue_url.filter(|url| !url.is_empty()).or(Some(self.path).filter(|path| *path != "/"));
+        let url = queue_url
+            .filter(|url| !url.is_empty())
+            .or(Some(self.head.uri.path()).filter(|path| *path != "/"));
         QueueName::of_url(url.ok_or_else(|| missing("QueueUrl"))?)
     }
 

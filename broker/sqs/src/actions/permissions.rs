@@ -51,7 +51,7 @@ pub(super) async fn add(call: &mut Call<'_>, request: Request) -> Result<(), Err
     if statements.iter().any(|statement| statement["Sid"] == label) {
         return Err(invalid("Label", &label, "A permission has this label. Remove it first."));
     }
-    let arn = call.location.arn(&view.name);
+    let arn = call.location().arn(&view.name);
     statements.push(json!({
         "Sid": label,
         "Effect": "Allow",

@@ -49,8 +49,8 @@ pub(super) async fn get(call: &mut Call<'_>, request: Request) -> Result<Found, 
     }
 
     let is_wanted = |name: &str| wanted.iter().any(|wanted| wanted == ALL || wanted == name);
-    let mut attributes = Settings(&view).all(call.location);
-    attributes.insert(ARN.to_owned(), call.location.arn(&name));
+    let mut attributes = Settings(&view).all(call.location());
+    attributes.insert(ARN.to_owned(), call.location().arn(&name));
     if COUNTS.into_iter().any(is_wanted) {
         let counts = counts(call, &name).await?;
         attributes.extend(

@@ -51,7 +51,7 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
     }
 
     let wanted = Wanted::check(attributes, name.is_fifo())?;
-    let url = Url { queue_url: call.location.url(&name) };
+    let url = Url { queue_url: call.location().url(&name) };
     let existing = match existing {
         Some(existing) => existing,
         None if text.len() > 80 || !is_word(text.strip_suffix(FIFO).unwrap_or(&text)) => {
@@ -78,7 +78,7 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
             }
         }
     };
-    if let Some(attribute) = Settings(&existing).first_difference(&wanted, call.location) {
+    if let Some(attribute) = Settings(&existing).first_difference(&wanted, call.location()) {
         return Err(Kind::QueueNameExists.with(format!(
             "This name belongs to a queue whose {attribute} differs. SetQueueAttributes changes it."
         )));
@@ -100,7 +100,7 @@ pub(super) async fn url(call: &mut Call<'_>, request: Request) -> Result<Url, Er
     let name = QueueName::parse(&text).ok_or_else(|| does_not_exist(&text))?;
     call.session.demand_any(Opcode::QueueInfo, &name.queue)?;
     call.existing(&name.queue).await?;
-    Ok(Url { queue_url: call.location.url(&name) })
+    Ok(Url { queue_url: call.location().url(&name) })
 }
 
 /// Purges a queue. Given a group's URL, only that group skips its messages.

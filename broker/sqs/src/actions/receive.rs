@@ -278,7 +278,7 @@ fn system_attributes(
             received
                 .source_queue
                 .as_ref()
-                .map(|source| call.location.arn(source))
+                .map(|source| call.location().arn(source))
                 .unwrap_or_default(),
         ),
     ])

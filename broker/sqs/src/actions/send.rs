@@ -115,8 +115,8 @@ async fn publish(
     let typed =
         call.endpoint.contracts.active(&mut call.session, Opcode::Publish, &name.queue).await?;
     let target = Target { call, name: &name, settings, typed: typed.as_ref() };
-    let mut items = Vec::new();
-    let mut results = Vec::new();
+    let mut items = Vec::with_capacity(messages.len());
+    let mut results = Vec::with_capacity(messages.len());
     let mut violations = Vec::new();
     for message in messages {
         results.push(target.prepare(message).map(

@@ -49,10 +49,25 @@ pub(crate) fn number_of(id: &[u8]) -> u128 {
 }
 
 pub(crate) fn uuid(id: u128) -> String {
-    let digits = hex::encode(id.to_be_bytes());
-    [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
+    let bytes = id.to_be_bytes();
+    let mut text = String::with_capacity(36);
+    for group in [&bytes[..4], &bytes[4..6], &bytes[6..8], &bytes[8..10]] {
+        push_hex(&mut text, group);
+        text.push('-');
+    }
+    push_hex(&mut text, &bytes[10..]);
+    text
 }
 
 pub(crate) fn md5(bytes: &[u8]) -> String {
-    hex::encode(Md5::digest(bytes))
+    let mut text = String::with_capacity(32);
+    push_hex(&mut text, &Md5::digest(bytes));
+    text
+}
+
+/// Appends up to 16 bytes in hexadecimal. `hex::encode` would grow its string several times.
+fn push_hex(text: &mut String, bytes: &[u8]) {
+    let digits = &mut [0; 32][..2 * bytes.len()];
+    hex::encode_to_slice(bytes, digits).expect("there are two digits for each byte");
+    text.push_str(str::from_utf8(digits).expect("digits are ASCII"));
 }

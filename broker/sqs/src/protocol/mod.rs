@@ -4,6 +4,8 @@
 mod form;
 mod xml;
 
+use std::borrow::Cow;
+
 use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -19,6 +21,8 @@ use crate::request::text_of;
 
 /// The header that names the action in the JSON protocol.
 const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
+
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 
 /// The JSON that an action without a result returns.
 const NO_RESULT: &[u8] = b"null";
@@ -49,9 +53,10 @@ impl Protocol {
     }
 
     /// Returns a request's action, and its parameters as JSON.
-    pub(crate) fn read(self, head: &Parts, body: Bytes) -> Result<(String, Bytes), Error> {
+    pub(crate) fn read(self, head: &Parts, body: Bytes) -> Result<(Cow<'_, str>, Bytes), Error> {
         if self == Protocol::Query {
-            return form::read(head.uri.query().unwrap_or_default(), &body);
+            let (action, parameters) = form::read(head.uri.query().unwrap_or_default(), &body)?;
+            return Ok((action.into(), parameters));
         }
         let action =
             text_of(&head.headers, TARGET).and_then(|target| target.strip_prefix("AmazonSQS."));
@@ -61,8 +66,8 @@ impl Protocol {
         })?;
         match body.trim_ascii() {
             // PHP writes an empty object as an empty list.
-            b"" | b"[]" => Ok((action.to_owned(), Bytes::from_static(b"{}"))),
-            [b'{', ..] => Ok((action.to_owned(), body)),
+            b"" | b"[]" => Ok((action.into(), Bytes::from_static(b"{}"))),
+            [b'{', ..] => Ok((action.into(), body)),
             _ => Err(Kind::Serialization.with("The body must be a JSON object.")),
         }
     }
@@ -104,8 +109,8 @@ impl Protocol {
             if self == Protocol::Json { "application/x-amz-json-1.0" } else { "text/xml" };
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
         response.headers_mut().insert(
-            "x-amzn-requestid",
-            HeaderValue::try_from(request_id).expect("a UUID is ASCII"),
+            REQUEST_ID,
+            HeaderValue::from_maybe_shared(Bytes::from(request_id)).expect("a UUID is ASCII"),
         );
         response
     }
