@@ -32,10 +32,6 @@ const MEMORY_PER_BYTE: u64 = 4;
 /// How often a stalled client is checked for holding memory that others wait for.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Up to this size, copying the head and body of a response together costs less than a vectored
-/// write.
-const JOINED_BYTES_MAX: usize = 1 << 10;
-
 /// Idle connections, in the order in which they became idle.
 #[derive(Debug, Default)]
 pub(crate) struct IdleConnections(Mutex<(u64, BTreeMap<u64, Arc<Notify>>)>);
@@ -386,18 +382,7 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let bytes: usize = parts.iter().map(|part| part.len()).sum();
-        if bytes > JOINED_BYTES_MAX {
-            return self.write(context, |stream| stream.try_write_vectored(parts));
-        }
-
-        let mut joined = [0; JOINED_BYTES_MAX];
-        let mut end = 0;
-        for part in parts {
-            joined[end..end + part.len()].copy_from_slice(part);
-            end += part.len();
-        }
-        self.poll_write(context, &joined[..end])
+        self.write(context, |stream| stream.try_write_vectored(parts))
     }
 
     fn is_write_vectored(&self) -> bool {

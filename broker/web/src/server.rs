@@ -9,8 +9,6 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use hyper::HeaderMap;
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
@@ -27,7 +25,7 @@ use tokio::time::{Instant, timeout};
 use super::connection::{Connection, ResponseBody, Socket};
 use super::half_close::Probing;
 use super::limiter::Limiter;
-use super::peer::{Link, Peer};
+use super::peer::Peer;
 
 /// How long a client may take to send the head of its next request. This is also the idle timeout.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -200,7 +198,7 @@ async fn handle_with_slot(site: Site, peer: Peer, request: Request) -> Response 
 }
 
 /// Serves HTTP on a stream.
-async fn serve_stream<S>(peer: Peer, stream: S, site: Site, stopped: watch::Receiver<bool>)
+async fn serve_stream<S>(peer: Peer, stream: S, site: Site, mut stopped: watch::Receiver<bool>)
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
@@ -216,42 +214,21 @@ where
         .serve_connection(TokioIo::new(stream), with_peer)
         .with_upgrades();
     let mut connection = pin!(connection);
-    // In this set, the future is polled only when it was woken itself, and not for each request.
-    let mut interruption = FuturesUnordered::from_iter([interruption(&link, stopped)]);
     let ended = tokio::select! {
-        biased;
-        Some(interruption) = interruption.next() => {
-            connection.as_mut().graceful_shutdown();
-            match interruption {
-                Interruption::Stopped => connection.await,
-                Interruption::Evicted => Ok(()),
-                Interruption::Idle => timeout(SHUTDOWN_TIMEOUT, connection).await.unwrap_or(Ok(())),
-            }
-        }
         ended = connection.as_mut() => ended,
+        () = async { drop(stopped.wait_for(|stopped| *stopped).await) } => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+        never = link.sessions.expire() => match never {},
+        () = link.slot.evicted() => Ok(()),
+        () = link.state.close.notified() => {
+            connection.as_mut().graceful_shutdown();
+            timeout(SHUTDOWN_TIMEOUT, connection).await.unwrap_or(Ok(()))
+        }
     };
     if let Err(error) = ended {
         tracing::debug!(target: "qwerq_broker::http::server", %error, "an HTTP connection failed");
-    }
-}
-
-/// Why the server closes a connection.
-enum Interruption {
-    /// The port has stopped.
-    Stopped,
-    /// Others need its place in the overflow pool.
-    Evicted,
-    /// It is idle, and others need its slot.
-    Idle,
-}
-
-/// Waits for a reason to close the connection, and expires its sessions meanwhile.
-async fn interruption(link: &Link, mut stopped: watch::Receiver<bool>) -> Interruption {
-    tokio::select! {
-        _ = stopped.wait_for(|stopped| *stopped) => Interruption::Stopped,
-        () = link.slot.evicted() => Interruption::Evicted,
-        () = link.state.close.notified() => Interruption::Idle,
-        never = link.sessions.expire() => match never {},
     }
 }
 
