@@ -142,14 +142,17 @@ impl Connection {
         Ok(())
     }
 
-    /// Reserves memory for reading the response of another server. The request's own reservation
-    /// ends first, because others may be waiting for it.
+    /// Reserves memory for reading the response of another server. It waits only for clients that
+    /// read responses: behind a queue of uploads, that server would take this one for stalled.
     pub(crate) async fn reserve_for_response(&self, bytes: u64) -> Option<MemoryPermit> {
+        const RETRY_INTERVAL: Duration = Duration::from_millis(10);
         if bytes <= ALLOWANCE_BYTES {
             return None;
         }
-        self.shrink_to(0);
-        Some(self.budget.take_for_request(bytes).await)
+        while self.budget.has_too_many_answers() {
+            sleep(RETRY_INTERVAL).await;
+        }
+        Some(self.budget.count_answer(bytes))
     }
 
     /// Shrinks the reservation to the body alone, while the request waits for another client.
