@@ -15,8 +15,8 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::HttpState;
 use crate::extract::{
-    BodyKind, OneOrMany, Path, Query, QueueName, RawBody, Sender, Session, parse_element,
-    parse_one_or_many,
+    BodyKind, HeadersAndBody, OneOrMany, Path, Query, QueueName, RawBody, Sender, Session,
+    parse_element, parse_one_or_many,
 };
 use crate::problem::{Problem, status_of};
 
@@ -146,8 +146,7 @@ pub(crate) async fn publish(
     sender: Sender,
     QueueName(queue): QueueName,
     Query(query): Query<PublishQuery>,
-    headers: HeaderMap,
-    body: Result<RawBody, Problem>,
+    HeadersAndBody(headers, body): HeadersAndBody,
 ) -> Result<Response, Problem> {
     let client = declared::client(&query.client, &query.client_version, &headers);
     let session = sender.session(&state, client);
