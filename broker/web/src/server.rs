@@ -300,6 +300,7 @@ mod tests {
                 refuse: |_, _| Response::default(),
                 connections_max,
                 probes: &[],
+                has_http2: false,
             },
         ));
         address

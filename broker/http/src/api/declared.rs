@@ -17,7 +17,7 @@ pub(super) fn fingerprint(contract: Option<&str>) -> Result<Bytes, Problem> {
     hex::decode_to_slice(text, &mut fingerprint).map_err(|_| {
         let text = format!(
             "contract is {:?}, but must be a version's `fingerprint`: 64 hexadecimal digits, as \
-             `qwer-q contract history --json` prints them",
+             `qwer-q contract get --format json` prints them",
             &*excerpt(text)
         );
         Problem::new(ErrorCode::InvalidArgument, text).detail("field", "contract")
