@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::{WORLD, World, dice, runtime, spawn_on, up_to};
 use crate::clock::{difference, wall_clock};
+use crate::cluster::simulation::claimant::Taking;
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -67,7 +68,7 @@ fn check_delay(seed: u64, offsets: &[i64], interrupt: impl Fn(&mut World)) {
 
     world.pass(DELAY / 3);
     interrupt(&mut world);
-    world.complete(|clients| async move { clients.take_job(false).await });
+    world.complete(|clients| async move { clients.take_job(Taking::Subscribe).await });
     let waited = runtime::now() - published_at;
     assert!(waited < DELAY * 9 / 8, "seed {seed}: the message arrived after {waited:?}");
     for node in &mut world.nodes {
