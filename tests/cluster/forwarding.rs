@@ -80,7 +80,7 @@ fn publishers_and_workers_can_use_any_node() {
     let leases = json!({"lease_ids": [fetch_lease(leader)]});
     post(second, "ack", &[], &leases).ok();
     post(first, "reject", &[], &leases).problem(409, "stale-lease");
-    post(first, "call", &[], &json!({"timeout_ms": 1})).json();
+    post(first, "call", &[], &json!({"timeout_ms": 1})).problem(424, "no-responders");
 
     // A body beyond a connection's allowance passes in both directions.
     let large = vec![7; 300_000];
@@ -91,20 +91,23 @@ fn publishers_and_workers_can_use_any_node() {
     assert!(fetched.body == large && fetched.status == 200);
     assert!(fetched.header("qwerq-message").is_some_and(|head| head.contains("customer-7")));
 
-    // The leader's audit trail has the client's address, which a client cannot forge.
+    // The leader checks the permissions, and records the client's address, which cannot be forged.
     let token = json!({"name": "shop", "rights": [{"right": "publish", "queues": "other"}]});
     let token = ask(leader, "POST", "/api/v1/tokens", &[JSON, ADMIN], token.to_string().as_bytes());
     let bearer = format!("Bearer {}", token.json()["secret"].as_str().expect("a secret"));
     let shop = [JSON, ("authorization", bearer.as_str())];
     let mut client = Connection::open(first);
     client.ask("POST", "/api/v1/queues/jobs/messages", &shop, b"{}").problem(403, "forbidden");
-    let forged = [("qwerq-hop", "guess 192.0.2.1:1"), ("origin", "https://evil.example")];
-    post(leader, "messages", &forged, &message).problem(403, "origin-refused");
-    let from = format!("\"{}\"", client.local_address());
-    until("the audit trail has the client's address", || {
-        get(leader, "/api/v1/audit").text().contains(&from)
-    });
-    assert!(!get(leader, "/api/v1/audit").text().contains("192.0.2.1"));
+    client
+        .ask("POST", "/api/v1/queues/jobs/messages", &[JSON, ADMIN], b"{}")
+        .problem(400, "invalid-argument");
+    let refusals = || get(leader, "/api/v1/queues/jobs/refusals").ok().to_string();
+    assert!(refusals().contains(&format!("\"{}\"", client.local_address())), "{}", refusals());
+    let forged = ("qwerq-hop", "guess 192.0.2.1:1");
+    post(leader, "messages", &[forged], &json!({})).problem(400, "invalid-argument");
+    assert!(!refusals().contains("192.0.2.1"));
+    let page = [forged, ("origin", "https://evil.example")];
+    post(leader, "messages", &page, &message).problem(403, "origin-refused");
 
     // An operator's request and a login stay at the follower.
     post(first, "purge", &[], &json!({})).problem(503, "not-leader");

@@ -143,7 +143,7 @@ fn an_attachment_follows_its_message_and_is_hidden_from_other_clients() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let attachment = b"attachment".repeat(200_000);
     let payload = "p".repeat(1 << 20);
-    with_broker(data.path(), async |mut session| {
+    with_broker(data.path(), async |session| {
         for (name, target) in [("last", "none"), ("failed", "last"), ("orders", "failed")] {
             create(&session, name, target).await;
         }
@@ -155,7 +155,7 @@ fn an_attachment_follows_its_message_and_is_hidden_from_other_clients() {
         )
         .await;
     });
-    with_broker(data.path(), async |mut session| {
+    with_broker(data.path(), async |session| {
         for (queue, deliveries, source) in [("orders", 1, None), ("failed", 2, Some("orders"))] {
             let got = one(&session, waiting(queue)).await;
             assert_eq!(
@@ -216,13 +216,13 @@ fn an_attachment_follows_its_message_and_is_hidden_from_other_clients() {
 #[test]
 fn a_receipt_survives_a_restart_and_is_bound_to_its_group_and_queue() {
     let data = tempfile::tempdir().expect("a temporary directory");
-    let receipt = with_broker(data.path(), async |mut session| {
+    let receipt = with_broker(data.path(), async |session| {
         let publish =
             wire::Publish { queue: "orders".into(), items: vec![item("a")], ..Default::default() };
         session.ask(op::Publish, &publish).await.expect("it creates the queue");
         one(&session, waiting("orders")).await.receipt
     });
-    with_broker(data.path(), async |mut session| {
+    with_broker(data.path(), async |session| {
         for (group, outcome) in
             [("billing", Redeemed::Invalid), ("default", Redeemed::Done), ("", Redeemed::Gone)]
         {
@@ -295,9 +295,9 @@ fn a_dropped_fetch_releases_its_messages_without_using_an_attempt() {
 
 #[test]
 fn a_dropped_receive_takes_nothing_and_one_receive_gets_all_messages_of_a_key() {
-    with_new_broker(async |mut first| {
-        create(&mut first, "orders", "none").await;
-        let [mut second, mut third, mut gone] = [(); 3].map(|()| session(first.broker(), ""));
+    with_new_broker(async |first| {
+        create(&first, "orders", "none").await;
+        let [second, third, gone] = [(); 3].map(|()| session(first.broker(), ""));
         let info = async |session: &LocalSession| -> wire::QueueInfo {
             session
                 .ask(op::QueueInfo, &wire::QueueName { name: "orders".into() })
@@ -309,12 +309,12 @@ fn a_dropped_receive_takes_nothing_and_one_receive_gets_all_messages_of_a_key() 
         };
         tokio::select! {
             received = gone.receive(waiting("orders")) => panic!("{received:?}"),
-            () = until_waiting(&mut first, 1) => {}
+            () = until_waiting(&first, 1) => {}
         }
-        assert_eq!(info(&mut first).await.groups[0].consumers, 0);
+        assert_eq!(info(&first).await.groups[0].consumers, 0);
 
         let publishing = async {
-            until_waiting(&mut first, 2).await;
+            until_waiting(&first, 2).await;
             let items = ["a", "b", "c"]
                 .map(|payload| wire::PublishItem { ordering_key: "k".into(), ..item(payload) })
                 .into();
@@ -345,7 +345,7 @@ fn a_dropped_receive_takes_nothing_and_one_receive_gets_all_messages_of_a_key() 
 
 #[test]
 fn front_ends_create_no_queue_implicitly_and_their_view_follows_changes() {
-    with_new_broker(async |mut session| {
+    with_new_broker(async |session| {
         let broker = session.broker().clone();
         let caller = Arc::clone(session.caller());
         let publish =
@@ -452,19 +452,19 @@ async fn token(admin: &LocalSession, name: &str, rights: &[(&str, &str)]) -> Loc
 
 #[test]
 fn a_move_returns_dead_letters_to_their_sources_if_the_token_permits() {
-    with_new_broker(async |mut anybody| {
-        let mut admin = token(&mut anybody, "ops", &[("admin", "")]).await;
-        create(&mut admin, "failed", "none").await;
-        publish(&mut admin, "failed", item("no dead letter"), b"").await;
+    with_new_broker(async |anybody| {
+        let admin = token(&anybody, "ops", &[("admin", "")]).await;
+        create(&admin, "failed", "none").await;
+        publish(&admin, "failed", item("no dead letter"), b"").await;
         for source in ["orders", "mails", "refunds"] {
-            create(&mut admin, source, "failed").await;
-            publish(&mut admin, source, item(source), b"").await;
+            create(&admin, source, "failed").await;
+            publish(&admin, source, item(source), b"").await;
             // With a visibility timeout of 0, its only delivery fails at once.
-            one(&mut admin, Receive { visibility_timeout_ms: Some(0), ..waiting(source) }).await;
+            one(&admin, Receive { visibility_timeout_ms: Some(0), ..waiting(source) }).await;
         }
 
-        let mut mover = token(
-            &mut admin,
+        let mover = token(
+            &admin,
             "mover",
             &[("manage", "failed"), ("publish", "orders"), ("publish", "refunds")],
         )
@@ -492,14 +492,14 @@ fn a_move_returns_dead_letters_to_their_sources_if_the_token_permits() {
             Err("forbidden".into())
         );
 
-        let got = one(&mut admin, waiting("refunds")).await;
+        let got = one(&admin, waiting("refunds")).await;
         assert_eq!((got.deliveries, &got.message.payload[..]), (1, &b"refunds"[..]));
-        let mut billing = token(&mut admin, "billing", &[("consume", "refunds:billing")]).await;
+        let billing = token(&admin, "billing", &[("consume", "refunds:billing")]).await;
         for (group, outcome) in
             [("default", Err("forbidden".into())), ("billing", Ok(Redeemed::Invalid))]
         {
             assert_eq!(
-                redeem(&mut billing, ("refunds", group), &got.receipt, Redemption::Settle).await,
+                redeem(&billing, ("refunds", group), &got.receipt, Redemption::Settle).await,
                 outcome
             );
         }
