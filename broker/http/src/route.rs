@@ -70,7 +70,7 @@ pub fn add(
 
 /// Splits `/api/v1/queues/QUEUE/REST` into the queue, which is still percent-encoded, and the rest.
 pub(crate) fn queue_and_rest(path: &str) -> Option<(&str, &str)> {
-    path.strip_prefix("/api/v1/queues/")?.split_once('/').filter(|(queue, _)| !queue.is_empty())
+    path.strip_prefix("/api/v1/queues/")?.split_once('/')
 }
 
 /// The handler of any route.
