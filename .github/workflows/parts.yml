@@ -35,11 +35,10 @@ jobs:
           go-version: 1.27.5
           cache: false
       - uses: actions/setup-java@v5
-        if: matrix.part == 'slow'
         with:
           distribution: temurin
           java-version: 25
-      - uses: mamba-org/setup-micromamba@v3 # installs helm for the tests
+      - uses: mamba-org/setup-micromamba@v3 # installs helm and grpcurl for the tests
         if: matrix.part == 'slow'
         with:
           micromamba-version: 2.9.0-0
@@ -55,9 +54,10 @@ jobs:
         with:
           path: |
             ~/.cache/go-build
+            ~/.m2/repository
             ~/.npm
             ~/go/pkg/mod
-          key: packages-${{ matrix.part }}-${{ hashFiles('**/go.sum', '**/package-lock.json', '.github/workflows/parts.yml') }}
+          key: packages-${{ matrix.part }}-${{ hashFiles('**/go.sum', '**/package-lock.json', '**/pom.xml', '.github/workflows/parts.yml') }}
 
       # Root is needed to install packages, and for the tests that mount small disks.
       - run: sudo env "HOME=$HOME" "PATH=$PATH" .ci/run "$PART"

@@ -58,12 +58,25 @@ pub const UNKNOWN_FINGERPRINT: [u8; 32] = [0; 32];
 pub enum Language {
     /// Go: protoc-gen-go compatible messages, typed clients and the runtime.
     Go(GoOptions),
+    /// Java: the files of [`Language::Proto`], a typed `Queues` class and the library behind it.
+    Java(ProtoOptions),
+    /// .proto files: the contracts, and a gRPC service for each queue.
+    Proto(ProtoOptions),
     /// Python: protoc compatible messages, type stubs and typed clients.
     Python(Runtime),
     /// prost types and clients over the crate `qwerq`.
     Rust,
     /// Messages in the form of protoc-gen-es and clients over a runtime that is part of the output.
     TypeScript(TypeScriptOptions),
+}
+
+/// Options for an output of .proto files.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ProtoOptions {
+    /// The Java package of the services. Defaults to `queues`.
+    pub java_package: Option<String>,
+    /// The Go import path of the output folder. With it, every file gets a `go_package`.
+    pub go_module: Option<String>,
 }
 
 /// Options for TypeScript output.

@@ -29,7 +29,7 @@ pub use output::members;
 
 use std::collections::BTreeMap;
 
-use contract::{Language, Request};
+use contract::{ContractSource, Language, ProtoOptions, Request};
 use diagnostic::Diagnostics;
 use groups::Groups;
 use members::KnownMembers;
@@ -73,7 +73,7 @@ pub fn generate(request: &Request) -> Result<Output, Diagnostics> {
 /// since. Load them with [`KnownMembers::read`].
 ///
 /// `subset` lists the field paths that consumers read, such as `lines.article`, by queue. It
-/// applies to Go, Python and TypeScript. Rust programs declare `subset` on their own types.
+/// applies to all languages but Rust. Rust programs declare `subset` on their own types.
 ///
 /// # Errors
 /// As [`generate`].
@@ -144,6 +144,7 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
 
     let reserved = match &request.language {
         Language::Go(_) => lower::go::RESERVED,
+        Language::Java(_) | Language::Proto(_) => lower::proto::RESERVED,
         Language::Python(_) => lower::python::RESERVED,
         Language::Rust => lower::rust::RESERVED,
         Language::TypeScript(_) => lower::typescript::RESERVED,
@@ -163,6 +164,12 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
         Language::Go(options) => {
             lower::go::lower(request, options, &schema, &clients, &mut registered, &mut diagnostics)
         }
+        Language::Java(options) => {
+            lower::java::lower(request, options, &schema, &clients, &mut diagnostics)
+        }
+        Language::Proto(options) => {
+            lower::proto::lower(request, options, &schema, &clients, &mut diagnostics)
+        }
         Language::Python(runtime) => {
             lower::python::lower(request, *runtime, &schema, &clients, &mut diagnostics)
         }
@@ -178,4 +185,22 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
         diagnostics.push(warning);
     }
     Ok(Output { files, members: clients.names(reserved), warnings: diagnostics, registered })
+}
+
+/// Prints the files of the contracts as .proto text, with one version of each. Unlike those of
+/// [`Language::Proto`], they have no services, no further options and no mark of generated code.
+///
+/// # Errors
+/// As [`generate`].
+pub fn contract_files(contracts: &[ContractSource]) -> Result<Output, Diagnostics> {
+    let language = Language::Proto(ProtoOptions::default());
+    let request = Request { language, contracts: contracts.to_vec(), types: None };
+    let mut diagnostics = Diagnostics::default();
+    let files = ir::Model::resolve(&request, &Settings::default(), &mut diagnostics).and_then(
+        |(schema, request)| lower::proto::contract_files(&request, &schema, &mut diagnostics),
+    );
+    match files {
+        Some(files) => Ok(Output { files, warnings: diagnostics, ..Output::default() }),
+        None => Err(diagnostics),
+    }
 }

@@ -3,7 +3,9 @@
 
 use prost::Message;
 use prost_types::{FileDescriptorProto, FileDescriptorSet};
-use qwerq_codegen::contract::{GoOptions, Language, Request, Runtime, TypeScriptOptions};
+use qwerq_codegen::contract::{
+    GoOptions, Language, ProtoOptions, Request, Runtime, TypeScriptOptions,
+};
 use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_codegen::generate;
 use qwerq_proto::printable;
@@ -56,7 +58,7 @@ const PIECES: &[&str] = &[
     "\\",
 ];
 
-fn languages() -> [Language; 4] {
+fn languages() -> [Language; 5] {
     let go = GoOptions { runtime: Runtime::Package, ..GoOptions::of("example.com/shop") };
     let typescript =
         TypeScriptOptions { runtime: Runtime::Package, ..TypeScriptOptions::default() };
@@ -65,6 +67,7 @@ fn languages() -> [Language; 4] {
         Language::Go(go),
         Language::Python(Runtime::Package),
         Language::TypeScript(typescript),
+        Language::Proto(ProtoOptions::default()),
     ]
 }
 
@@ -126,7 +129,7 @@ fn a_comment_keeps_its_words() {
 
 #[test]
 fn a_comment_never_becomes_a_directive_or_a_doc_test() {
-    let [rust, go, _, typescript] = languages();
+    let [rust, go, _, typescript, _] = languages();
     for (language, comment, forbidden) in [
         (&go, "go:generate echo", "//go:generate"),
         (&go, "go:build ignore", "//go:build"),

@@ -6,7 +6,9 @@
 
 pub mod go;
 pub mod groups;
+pub mod java;
 pub mod outbox;
+pub mod proto;
 pub mod python;
 pub mod rust;
 pub mod typescript;

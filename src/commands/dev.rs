@@ -14,7 +14,7 @@ use qwerq_broker::Addresses;
 use qwerq_broker::embedded::ready_line;
 use qwerq_broker::front_end::HTTP;
 use qwerq_cli_support::failure::chain;
-use qwerq_codegen::config::CONFIG;
+use qwerq_codegen::config::{CONFIG, Config, LanguageName};
 use qwerq_codegen::routers::Routers;
 use qwerq_proto::wire::SchemaRegister;
 use qwerq_proto::{BROKER_PORT, HTTP_PORT};
@@ -41,6 +41,9 @@ Examples:
   qwer-q dev
   qwer-q dev --port 19876 --metrics-port 19877   # beside another broker
   qwer-q dev --bind 0.0.0.0                      # in a container";
+
+/// The port that the Java library connects to by default.
+const GRPC_PORT: u16 = 9880;
 
 /// The data directory, relative to qwerq.toml.
 const DATA_DIR: &str = ".qwerq/dev";
@@ -71,6 +74,10 @@ pub(crate) struct DevArgs {
     /// TCP port for the Amazon SQS-compatible API, such as 9324; 0 picks a free port
     #[arg(long, value_name = "PORT", default_value = "off")]
     sqs_port: String,
+    /// TCP port for gRPC and Connect; 0 picks a free port [default: 9880 if the file has a Java or
+    /// proto output, or a free port with --port 0; else off]
+    #[arg(long, value_name = "PORT")]
+    grpc_port: Option<String>,
 }
 
 pub(crate) fn run(args: DevArgs) -> Result<(), Failure> {
@@ -83,6 +90,7 @@ pub(crate) fn run(args: DevArgs) -> Result<(), Failure> {
         ("port", &args.port.to_string()),
         ("metrics-port", &args.metrics_port.to_string()),
         ("sqs-port", &args.sqs_port),
+        ("grpc-port", &grpc_port(&args)),
     ])?;
     config.data_dir = data_dir(&args.config)?;
     config.log_lines_dropped = output::log::to_stderr_with(LOG_FILTER)?.dropped();
@@ -119,6 +127,22 @@ pub(crate) fn run(args: DevArgs) -> Result<(), Failure> {
 
     // Wait for a run in progress, so that no output is left half written.
     watcher.join().map_err(|_| Failure::failed("the file watcher has crashed"))
+}
+
+/// Returns the value of the broker's `grpc-port`. The port is chosen once, when `dev` starts.
+fn grpc_port(args: &DevArgs) -> String {
+    if let Some(port) = &args.grpc_port {
+        return port.clone();
+    }
+    // The watcher reports an invalid file.
+    let config = Config::read(&args.config).ok().flatten();
+    let mut outputs = config.iter().flat_map(Config::outputs);
+    let has_stubs = outputs.any(|it| matches!(it.lang, LanguageName::Java | LanguageName::Proto));
+    match (has_stubs, args.port) {
+        (false, _) => "off".to_owned(),
+        (true, 0) => "0".to_owned(),
+        (true, _) => GRPC_PORT.to_string(),
+    }
 }
 
 /// Returns the data directory, and makes Git ignore it.
@@ -200,6 +224,10 @@ fn announce(addresses: &Addresses) {
     let is_default = broker == SocketAddr::from((Ipv4Addr::LOCALHOST, BROKER_PORT));
     if !is_default || std::env::var_os("QWERQ_BROKER").is_some() {
         output::note(format!("in other terminals: export QWERQ_BROKER={broker}"));
+    }
+    let grpc = addresses.front_end(qwerq_grpc::NAME).map(bind::reachable);
+    if let Some(grpc) = grpc.filter(|grpc| grpc.port() != GRPC_PORT) {
+        output::note(format!("for Java programs: export QWERQ_GRPC={grpc}"));
     }
     output::note("watching for changes; press Ctrl-C to stop");
 }

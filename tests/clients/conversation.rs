@@ -482,3 +482,31 @@ fn value(of: &Value) -> String {
         other => format!("{other:?}"),
     }
 }
+
+mod slow {
+    use super::*;
+    use crate::support::stubs::{Java, succeed};
+
+    /// Java has no calls, so it only takes part in the exchange of messages.
+    #[test]
+    fn messages_pass_unchanged_through_java() {
+        let broker = broker();
+        let out = tempfile::tempdir().expect("a temporary directory");
+        assert!(generate(&broker, "java", out.path(), &[]).status.success());
+        let sources = [out.path().join("java"), data("java")];
+        let Some(java) = Java::build(&out.path().join("proto"), &sources) else { return };
+
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        runtime.block_on(awaited("Rust publishes", async {
+            let queues = rust::queues::connect(&broker.broker()).await.expect("it connects");
+            rust::publish(&queues, LIMIT).await;
+        }));
+        let table = Table::read();
+        let mut program = java.command("Conversation");
+        broker.configure_client(&mut program);
+        succeed(program.arg((table.names.len() + 1).to_string()));
+
+        let again = runtime.block_on(awaited("its messages come", payloads(&broker, "again.rust")));
+        table.check(&again, 1, "published again by java");
+    }
+}

@@ -8,6 +8,7 @@
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Write as _};
+use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, Sender};
 
@@ -15,7 +16,7 @@ use rustix::process::Signal;
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::examples::broker_with_contract;
+use crate::support::examples::{broker_with_contract, with_contract};
 use crate::support::link::Link;
 use crate::support::patience::{next, until_count};
 use crate::support::signal::signal;
@@ -31,6 +32,7 @@ impl Worker {
     fn start(mut command: Command, link: &Link, said: &Sender<String>) -> Worker {
         command
             .env("QWERQ_BROKER", link.address.to_string())
+            .env("QWERQ_GRPC", link.address.to_string())
             .stdin(Stdio::null())
             .stdout(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
@@ -101,7 +103,16 @@ fn publish(broker: &Broker) {
 /// Asserts that each order is handled, that none is redelivered after a confirmed ack, that no
 /// worker exits by itself, and that only `poison` becomes a dead letter.
 pub(crate) fn survives(worker: impl Fn() -> Command) {
-    let mut broker = broker_with_contract();
+    survives_on(broker_with_contract(), |broker| broker.address, worker);
+}
+
+/// The same for a worker that connects to the address in `QWERQ_GRPC`.
+pub(crate) fn survives_over_grpc(worker: impl Fn() -> Command) {
+    let broker = with_contract(|_| Broker::start(&["--grpc-port", "0"]));
+    survives_on(broker, |broker| broker.grpc.expect("the port is on"), worker);
+}
+
+fn survives_on(mut broker: Broker, port: fn(&Broker) -> SocketAddr, worker: impl Fn() -> Command) {
     assert!(
         broker
             .run(&["queue", "update", "orders", "--retry-backoff", "10ms..10ms"])
@@ -111,7 +122,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
 
     publish(&broker);
     let link = Link::new();
-    link.forward_to(broker.address);
+    link.forward_to(port(&broker));
     let (say, said) = mpsc::channel();
     let mut orders = Orders::default();
     let mut current = Worker::start(worker(), &link, &say);
@@ -131,7 +142,7 @@ pub(crate) fn survives(worker: impl Fn() -> Command) {
                     assert!(broker.terminate().success())
                 }
                 broker.restart();
-                link.forward_to(broker.address);
+                link.forward_to(port(&broker));
             }
         }
     }

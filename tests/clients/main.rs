@@ -58,6 +58,8 @@ mod slow {
     mod deployments;
     // Go: the runtime as a module that programs depend on.
     mod go_module;
+    // Java: the library on the gRPC stubs.
+    mod java;
     // Python: Django and FastAPI in their web servers.
     mod python_web;
     // Rust: the crate that programs depend on.

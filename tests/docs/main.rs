@@ -28,6 +28,8 @@ mod slow {
     mod frameworks;
     // The program of clustering.md that uses two clusters.
     mod several_clusters;
+    // The Spring Boot, Ruby and PHP examples.
+    mod stub_workers;
     // The systemd unit, and the broker's notifications.
     mod systemd;
 }

@@ -69,7 +69,10 @@ fn the_code_and_locks_of_the_examples_are_current() {
         folder("dead-letter-repair"),
         folder("django"),
         folder("nestjs"),
+        folder("php"),
         folder("python-fastapi"),
+        folder("ruby"),
+        folder("spring-boot"),
         orders_fixture("go"),
         orders_fixture("typescript"),
     ] {

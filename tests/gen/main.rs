@@ -41,6 +41,8 @@ mod outbox;
 mod project;
 // Mistakes in .proto files, each of which is reported once.
 mod proto_mistakes;
+// `lang = "proto"` and `--emit-proto`.
+mod proto;
 // A new job type is rolled out while old workers run.
 mod router_rollout;
 // The setup action, action.yml, with a mock of the release downloads.

@@ -17,6 +17,7 @@ fn project(lang: &str, subset: &str) -> Project {
 fn a_generated_consumer_lists_the_fields_of_its_subset() {
     for (lang, file, expected) in [
         ("go", "queues/queues.go", "Reads:       []string{\"id\"},"),
+        ("java", "queues/java/queues/Queues.java", "List.of(\"id\")"),
         ("python", "queues/__init__.py", "reads=(\"id\",))"),
         ("typescript", "queues/queues.ts", "reads: [\"id\"] }"),
     ] {
@@ -30,7 +31,7 @@ fn a_generated_consumer_lists_the_fields_of_its_subset() {
 fn a_subset_for_rust_or_with_an_unknown_queue_or_field_is_refused() {
     contains_all(
         &project("rust", "orders = [\"id\"]").exits_with(2, NOBODY, &[]),
-        &["`subset` applies only to lang = \"go\"", "next: in Rust, put `subset`"],
+        &["`subset` does not apply to lang = \"rust\"", "next: in Rust, put `subset`"],
     );
     contains_all(
         &project("go", "order = [\"id\"]").exits_with(1, NOBODY, &[]),

@@ -17,6 +17,15 @@ mod working;
 
 mod client;
 
+mod slow {
+    // Starts the clients of `stubs`.
+    mod drivers;
+    // A round-robin proxy in front of a cluster.
+    mod proxy;
+    // grpc-java, grpc-go, grpcio, grpcurl and buf curl.
+    mod stubs;
+}
+
 use qwerq_test_support as support;
 use serde_json::{Value, json};
 

@@ -293,6 +293,8 @@ impl Broker {
     /// Sets the environment variables that a client needs to connect: address, token and CA.
     pub fn configure_client(&self, client: &mut Command) {
         client.env("QWERQ_BROKER", self.broker()).env_remove("QWERQ_AUTH_TOKEN");
+        let scheme = if self.protection.is_some() { "qwerqs://" } else { "" };
+        client.envs(self.grpc.map(|address| ("QWERQ_GRPC", format!("{scheme}{address}"))));
         if let Some(protection) = &self.protection {
             protection.configure_client(client);
         }

@@ -16,7 +16,7 @@ pub fn data(name: &str) -> PathBuf {
 
 /// A broker with all contracts.
 pub fn broker() -> Broker {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--grpc-port", "0"]);
     let proto = data("everything.proto");
     let register = |queue: &str, more: &[&str]| {
         let proto = proto.to_str().expect("a path in UTF-8");

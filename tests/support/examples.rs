@@ -18,7 +18,7 @@ pub fn orders_fixture(language: &str) -> PathBuf {
     crate::root().join("tests/data/orders").join(language)
 }
 
-/// Copies a TypeScript, Go or Python project from `sources` into `project`, and generates its code
+/// Copies a project that commits no generated code from `sources` into `project`, and generates its code
 /// there from its lock.
 pub fn generate(sources: &Path, project: &Path) {
     copy_sources(sources, project);
@@ -33,8 +33,8 @@ pub fn generate(sources: &Path, project: &Path) {
 /// Copies a folder, except for the folders that running an example creates. Another test may be
 /// writing to those.
 pub fn copy_sources(from: &Path, to: &Path) {
-    const LEFT_OUT: [&str; 6] =
-        ["queues", ".qwerq", "build", "node_modules", ".venv", "__pycache__"];
+    const LEFT_OUT: [&str; 7] =
+        ["queues", ".qwerq", "build", "target", "node_modules", ".venv", "__pycache__"];
     fs::create_dir_all(to).expect("the copy's folder can be made");
     for entry in fs::read_dir(from).expect("the folder is there") {
         let name = entry.expect("the folder can be listed").file_name();

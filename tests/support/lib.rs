@@ -51,6 +51,7 @@ pub mod rng;
 pub mod session;
 pub mod signal;
 pub mod sqs;
+pub mod stubs;
 pub mod terminal;
 pub mod tool;
 

@@ -8,7 +8,7 @@ use anyhow::Result;
 
 use crate::test::Suite;
 use crate::{
-    asyncapi, browser, corpus, drivers, go, kubernetes, openapi, pyright, python, sqs_sdks,
+    asyncapi, browser, corpus, drivers, go, kubernetes, openapi, pyright, python, sqs_sdks, stubs,
     typescript,
 };
 
@@ -66,6 +66,10 @@ const KUBERNETES: Need = Need {
 };
 const SQS_SDKS: Need =
     Need { name: "SDKs for SQS", suites: &[Suite::Slow], install: sqs_sdks::install };
+const JAVA: Need =
+    Need { name: "protoc and grpc-java", suites: &[Suite::Slow], install: stubs::install_java };
+const STUBS: Need =
+    Need { name: "gRPC stubs and tools", suites: &[Suite::Slow], install: stubs::install_all };
 const DRIVERS: Need =
     Need { name: "drivers of PostgreSQL", suites: &[Suite::Database], install: drivers::install };
 const TWINE: Need = Need { name: "twine", suites: &[Suite::Slow], install: python::install_twine };
@@ -135,13 +139,13 @@ pub(crate) const AREAS: &[Area] = &[
     Area {
         name: "gen",
         crates: &["qwerq-codegen", "qwerq-sdk-templates"],
-        needs: &[PYTHON, COMPARISONS, PYRIGHT, CORPUS, TYPESCRIPT],
+        needs: &[PYTHON, COMPARISONS, PYRIGHT, CORPUS, TYPESCRIPT, JAVA],
         ..NOTHING
     },
     Area {
         name: "clients",
         crates: &["qwerq", "qwerq-macros", "qwerq-suite"],
-        needs: &[GO, PYTHON, WEB_SERVERS, TYPESCRIPT, DRIVERS],
+        needs: &[GO, PYTHON, WEB_SERVERS, TYPESCRIPT, DRIVERS, JAVA],
         ..NOTHING
     },
     Area {
@@ -164,7 +168,7 @@ pub(crate) const AREAS: &[Area] = &[
         needs: &[COMPARISONS, TYPESCRIPT, BROWSER, ASYNCAPI, OPENAPI],
         ..NOTHING
     },
-    Area { name: "grpc", crates: &["qwerq-grpc"], ..NOTHING },
+    Area { name: "grpc", crates: &["qwerq-grpc"], needs: &[STUBS], ..NOTHING },
     Area { name: "sqs", crates: &["qwerq-sqs"], needs: &[SQS_SDKS], ..NOTHING },
     Area {
         name: "cluster",

@@ -22,12 +22,14 @@ pub fn json_schema() -> String {
         "additionalProperties": false,
         "required": ["lang", "out"],
         "properties": {
-            "lang": word(&["go", "python", "rust", "typescript", "ts"], "The language."),
+            "lang": word(&["go", "java", "proto", "python", "rust", "typescript", "ts"], "The language."),
             "out": text("The folder for the generated code."),
             "import_suffix": word(&["js", "ts", "none"], "TypeScript: the file extension used in import paths."),
             "erasable_syntax": { "type": "boolean", "description": "TypeScript: generate enums as constant objects, so that Node can run the files without compiling them." },
-            "module": text("Go: the import path of `out`. Needed only if it cannot be derived \
-                from a go.mod."),
+            "module": text("Go and proto: the Go import path of `out`. Needed only if it cannot be \
+                derived from a go.mod."),
+            "java_package": text("Java and proto: the Java package of the services. Default: \
+                queues."),
             "strict": flag("Make unknown keys, missing fields and undeclared groups compile \
                 errors. Defaults to true."),
             "ts_nocheck": flag("TypeScript: mark the generated files with @ts-nocheck."),
@@ -46,7 +48,7 @@ pub fn json_schema() -> String {
             "subset": {
                 "type": "object",
                 "additionalProperties": { "type": "array", "items": { "type": "string" } },
-                "description": "Go, Python and TypeScript: for each queue, the fields that its \
+                "description": "All languages but Rust: for each queue, the fields that its \
                     consumers read.",
             },
             "runtime": word(&["copy", "package"], "Go, Python and TypeScript: whether the client \

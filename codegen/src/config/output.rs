@@ -20,7 +20,7 @@ pub struct OutputConfig {
     pub import_suffix: Option<ImportSuffix>,
     /// TypeScript: enums are constant objects, so that Node runs the files as they are.
     pub erasable_syntax: Option<bool>,
-    /// Go: the import path of `out`, if it cannot be derived from a go.mod.
+    /// Go and proto: the import path of `out`, if it cannot be derived from a go.mod.
     pub module: Option<String>,
     /// Maps .proto files to the location of their generated code. See [`Settings::files`],
     /// [`crate::contract::GoOptions::files`] and [`crate::contract::TypeScriptOptions::files`].
@@ -29,7 +29,7 @@ pub struct OutputConfig {
     /// The queues to generate clients for, with `*` as a wildcard. Empty selects all queues.
     #[serde(default)]
     pub queues: Vec<String>,
-    /// Go, Python and TypeScript: the fields that consumers read, such as `lines.article`, by
+    /// All languages but Rust: the fields that consumers read, such as `lines.article`, by
     /// queue. Consumers of unlisted queues read all fields.
     #[serde(default)]
     pub subset: BTreeMap<String, Vec<String>>,
@@ -56,6 +56,10 @@ pub enum Addition {
 pub enum LanguageName {
     /// `go`
     Go,
+    /// `java`
+    Java,
+    /// `proto`
+    Proto,
     /// `python`
     Python,
     /// `rust`
@@ -90,6 +94,8 @@ pub struct OutputTable {
     pub settings: Settings,
     /// Go: whether the packages that `go_package` names are imported.
     pub go_packages: Option<GoPackages>,
+    /// Java and proto: the Java package of the services.
+    pub java_package: Option<String>,
 }
 
 /// The table as it is written. Serde cannot reject unknown keys of a flattened struct.
@@ -112,6 +118,7 @@ struct Keys {
     with: Vec<Addition>,
     strict: Option<bool>,
     go_packages: Option<GoPackages>,
+    java_package: Option<String>,
     #[serde(default)]
     extern_path: BTreeMap<String, String>,
     #[serde(default)]
@@ -150,7 +157,12 @@ impl From<Keys> for OutputTable {
             runtime: keys.runtime,
             with: keys.with,
         };
-        OutputTable { output, settings, go_packages: keys.go_packages }
+        OutputTable {
+            output,
+            settings,
+            go_packages: keys.go_packages,
+            java_package: keys.java_package,
+        }
     }
 }
 

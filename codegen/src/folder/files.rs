@@ -7,7 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{config::matches, diagnostic::Diagnostic, output::lock_files};
+use crate::output::{MARK, lock_files};
+use crate::{config::matches, diagnostic::Diagnostic};
 
 /// Returns the import name of a file in `dir`.
 pub(super) fn name_of(dir: &Path, file: &Path) -> String {
@@ -56,6 +57,7 @@ pub(super) fn find(dir: &Path) -> Result<Found, Diagnostic> {
             walk.files.push(link);
         }
     }
+    walk.files.retain(|file| !is_generated(file));
     walk.files.sort();
     Ok(Found { files: walk.files, folders: walk.folders, installed: walk.installed })
 }
@@ -118,6 +120,15 @@ impl Walk {
         }
         Ok(())
     }
+}
+
+/// Whether `gen` has written the file, as a copy of a contract or as a service.
+fn is_generated(file: &Path) -> bool {
+    let mark = format!("// {MARK}");
+    let mut start = vec![0; mark.len()];
+    let read =
+        fs::File::open(file).and_then(|mut file| io::Read::read_exact(&mut file, &mut start));
+    read.is_ok() && start == mark.as_bytes()
 }
 
 /// Resolves symlinks. Returns `None` for a dangling link.

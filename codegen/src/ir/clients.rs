@@ -49,6 +49,8 @@ pub(crate) struct Reserved {
     pub(crate) members: &'static [&'static str],
     /// Prefixes that form additional member names from a service name.
     pub(crate) prefixes: &'static [&'static str],
+    /// The prefix and suffix of each further name that a queue's name occupies.
+    pub(crate) affixes: &'static [(&'static str, &'static str)],
 }
 
 /// One of its rpcs.
@@ -69,7 +71,7 @@ impl<'s> ClientModel<'s> {
         diagnostics: &mut Diagnostics,
     ) -> ClientModel<'s> {
         let queues: Vec<&str> = contracts.iter().map(|contract| contract.queue.as_str()).collect();
-        let mut names = Names::new(reserved.members);
+        let mut names = Names::new(reserved.members).with_affixes(reserved.affixes);
         let mut words = names.keep(&queues, &settings.known, reserved.members);
         let mut rpcs: BTreeMap<&str, Vec<ServiceRpc>> = BTreeMap::new();
         for (place, contract) in contracts.iter().enumerate() {
@@ -112,7 +114,7 @@ impl<'s> ClientModel<'s> {
     pub(crate) fn names(&self, reserved: Reserved) -> Vec<members::Member> {
         let queues: Vec<&str> =
             self.members.iter().map(|member| member.contract.queue.as_str()).collect();
-        let default_names = naming::default_names(&queues, reserved.members);
+        let default_names = naming::default_names(&queues, reserved.members, reserved.affixes);
         let one = |member: &Member<'_>| members::Member {
             queue: member.contract.queue.clone(),
             name: member.words.clone(),

@@ -102,7 +102,7 @@ impl Model {
         contracts.sort_by(|a, b| a.queue.cmp(&b.queue));
         check_queue_names(&contracts, diagnostics);
         let mut reconciled = reconcile::reconcile(request, diagnostics);
-        if matches!(request.language, Language::Go(_)) {
+        if matches!(request.language, Language::Go(_) | Language::Java(_) | Language::Proto(_)) {
             unique_names::make_names_unique(&mut reconciled, &settings.file_paths);
         }
 

@@ -22,27 +22,47 @@ pub(crate) fn words(name: &str) -> String {
 /// collide in camel case.
 pub(crate) struct Names {
     taken: BTreeMap<String, String>,
+    affixes: Affixes,
 }
+
+/// The prefix and suffix of each further name that a name occupies.
+type Affixes = &'static [(&'static str, &'static str)];
 
 impl Names {
     /// `reserved` are members that every client has.
     pub(crate) fn new(reserved: &[&str]) -> Names {
-        let mut names = Names { taken: BTreeMap::new() };
+        let mut names = Names { taken: BTreeMap::new(), affixes: &[] };
         for name in reserved {
             names.take(name, || format!("the client has a member `{name}`"));
         }
         names
     }
 
+    /// Makes each later name occupy the names that are derived from it too.
+    pub(crate) fn with_affixes(self, affixes: Affixes) -> Names {
+        Names { affixes, ..self }
+    }
+
     pub(crate) fn is_free(&self, name: &str) -> bool {
-        !self.taken.contains_key(&key(name))
+        self.owner_of(name).is_none()
+    }
+
+    /// Describes what has taken the name, or one that is derived from it.
+    fn owner_of(&self, name: &str) -> Option<&String> {
+        self.keys(name).iter().find_map(|key| self.taken.get(key))
+    }
+
+    fn keys(&self, name: &str) -> Vec<String> {
+        let derived = self.affixes.iter().map(|(prefix, suffix)| [prefix, name, suffix].concat());
+        std::iter::once(key(name)).chain(derived.map(|name| key(&name))).collect()
     }
 
     /// Claims a name. Returns false if it is taken.
     pub(crate) fn take(&mut self, name: &str, owner: impl FnOnce() -> String) -> bool {
         let is_free = self.is_free(name);
         if is_free {
-            self.taken.insert(key(name), owner());
+            let owner = owner();
+            self.taken.extend(self.keys(name).into_iter().map(|key| (key, owner.clone())));
         }
         is_free
     }
@@ -55,7 +75,7 @@ impl Names {
         reserved: &[&str],
     ) -> BTreeMap<&'q str, String> {
         let before: Vec<&str> = known.queues.iter().map(String::as_str).collect();
-        let default_names = default_names(&before, reserved);
+        let default_names = default_names(&before, reserved, self.affixes);
         let mut kept = BTreeMap::new();
         for queue in queues {
             let name = known.names.get(*queue).or_else(|| default_names.get(queue));
@@ -92,8 +112,7 @@ impl Names {
     pub(crate) fn warn(&self, names: &BTreeMap<&str, String>, diagnostics: &mut Diagnostics) {
         for (queue, name) in names {
             let preferred = words(queue);
-            if let Some(other) =
-                self.taken.get(&key(&preferred)).filter(|_| key(name) != key(&preferred))
+            if let Some(other) = self.owner_of(&preferred).filter(|_| key(name) != key(&preferred))
             {
                 let message = format!("queue {queue} is emitted as `{name}`, because {other}");
                 diagnostics.push(Diagnostic::warning(message).help(
@@ -109,9 +128,10 @@ impl Names {
 pub(crate) fn default_names<'q>(
     queues: &[&'q str],
     reserved: &[&str],
+    affixes: Affixes,
 ) -> BTreeMap<&'q str, String> {
     let mut names = BTreeMap::new();
-    Names::new(reserved).name(queues, &mut names);
+    Names::new(reserved).with_affixes(affixes).name(queues, &mut names);
     names
 }
 

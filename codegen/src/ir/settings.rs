@@ -15,7 +15,7 @@ pub struct Settings {
     pub known: KnownMembers,
     /// The output paths of an earlier run, which are preserved.
     pub file_paths: FilePaths,
-    /// Go, Python and TypeScript: the field paths that consumers read, by queue.
+    /// All languages but Rust: the field paths that consumers read, by queue.
     pub subset: BTreeMap<String, Vec<String>>,
     /// The declared consumer groups. Each gets a constant.
     pub groups: Groups,

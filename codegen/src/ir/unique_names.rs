@@ -1,5 +1,5 @@
 //! Renames files that share a name with a file of another package. Go's protobuf registry panics
-//! if a program registers one file name twice.
+//! if a program registers one file name twice, and a tree of .proto files has one file for a name.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};

@@ -4,7 +4,10 @@
 //! nothing.
 
 pub(crate) mod go;
+pub(crate) mod java;
 mod outbox;
+pub(crate) mod proto;
 pub(crate) mod python;
 pub(crate) mod rust;
+mod subset;
 pub(crate) mod typescript;

@@ -12,6 +12,7 @@ mod verdicts;
 
 mod slow {
     mod corpus;
+    mod protoc;
 }
 
 mod slow_serial {

@@ -57,8 +57,8 @@ use emission::Emission;
 use folder_locks::FolderLocks;
 use inference::{Drift, Inferred, Tables, Trigger};
 use plan::Plan;
-use target::{AdditionName, GoPackagesName, Suffix};
-pub(crate) use target::{Lang, RuntimeName};
+pub(crate) use target::RuntimeName;
+use target::{AdditionName, GoPackagesName, Lang, Suffix};
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "Without --lang and --out, qwerq.toml defines what to generate. \
@@ -136,7 +136,7 @@ struct RunArgs {
         requires = "lang"
     )]
     strict: Option<bool>,
-    /// Go: import path of --out [default: from the go.mod in or above that directory]
+    /// Go, proto: Go import path of --out [default: from the go.mod in or above that directory]
     #[arg(long, value_name = "PATH")]
     go_module: Option<String>,
     /// Go: import the packages that go_package names, or copy them into the output [default: auto,
@@ -167,7 +167,8 @@ struct RunArgs {
     /// Ctrl-C
     #[arg(long, conflicts_with_all = ["check", "dry_run", "emit_proto", "locked", "lang"])]
     watch: bool,
-    /// Only write the contracts as .proto files into this directory, without their comments
+    /// Only write the contracts as .proto files into this directory, without services; see also
+    /// --lang proto
     #[arg(long, value_name = "DIR", conflicts_with_all = ["check", "dry_run", "out"])]
     emit_proto: Option<PathBuf>,
     #[command(flatten)]

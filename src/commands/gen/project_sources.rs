@@ -26,6 +26,8 @@ const FOREIGN: [&str; 6] = ["node_modules", "site-packages", "vendor", "target",
 pub(super) fn read(target: &Target, mut visit: impl FnMut(&Path, &str)) -> bool {
     let (manifests, extensions): (&[&str], &[&str]) = match target.language {
         Language::Go(_) => (&["go.mod"], &["go"]),
+        Language::Java(_) => (&["pom.xml", "build.gradle", "build.gradle.kts"], &["java", "kt"]),
+        Language::Proto(_) => return true,
         Language::Python(_) => (&["pyproject.toml", "requirements.txt", "manage.py"], &["py"]),
         Language::Rust => (&["Cargo.toml"], &["rs"]),
         Language::TypeScript(_) => {

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
 use qwerq_codegen::config::{Addition, Config, GoPackages, LanguageName, OutputTable, matches};
-use qwerq_codegen::contract::{GoOptions, ImportSuffix, Language, Runtime, TypeScriptOptions};
+use qwerq_codegen::contract::{
+    GoOptions, ImportSuffix, Language, ProtoOptions, Runtime, TypeScriptOptions,
+};
 use qwerq_codegen::settings::Settings;
 
 use super::go_module::GoModule;
@@ -14,8 +16,10 @@ use super::{RunArgs, paths, suffix, typescript_files};
 use crate::failure::Failure;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Lang {
+pub(super) enum Lang {
     Go,
+    Java,
+    Proto,
     Python,
     Rust,
     #[value(name = "typescript", alias = "ts")]
@@ -97,6 +101,7 @@ impl Target {
         let runtime = args.runtime.map(Runtime::from);
         let otel = args.with.contains(&AdditionName::Otel);
         check_runtime(out, language_name(lang), runtime, otel)?;
+        check_stubs(out, language_name(lang), "--with", !args.with.is_empty())?;
         let language = match lang {
             Lang::Go => Language::Go(GoOptions {
                 runtime: runtime.unwrap_or_default(),
@@ -106,6 +111,11 @@ impl Target {
                     out,
                     "give the import path with --go-module",
                 )?)
+            }),
+            Lang::Java => Language::Java(ProtoOptions::default()),
+            Lang::Proto => Language::Proto(ProtoOptions {
+                java_package: None,
+                go_module: known_go_module(args.go_module.as_ref(), out),
             }),
             Lang::Python => Language::Python(runtime.unwrap_or_default()),
             Lang::Rust => Language::Rust,
@@ -139,7 +149,7 @@ impl Target {
         check_language_keys(&out, table)?;
         if !output.subset.is_empty() && output.lang == LanguageName::Rust {
             let failure = Failure::usage(format!(
-                "{}: `subset` applies only to lang = \"go\", \"python\" and \"typescript\"",
+                "{}: `subset` does not apply to lang = \"rust\"",
                 out.display()
             ));
             return Err(failure.next_step(
@@ -149,6 +159,9 @@ impl Target {
 
         let otel = output.with.contains(&Addition::Otel);
         check_runtime(&out, output.lang, output.runtime, otel)?;
+        check_stubs(&out, output.lang, "with", !output.with.is_empty())?;
+        check_stubs(&out, output.lang, "files", !output.files.is_empty())?;
+        let java_package = table.java_package.clone();
         let language = match output.lang {
             LanguageName::Go => Language::Go(GoOptions {
                 files: output.files.clone(),
@@ -159,6 +172,11 @@ impl Target {
                     &out,
                     "give the import path as `module` in [[output]]",
                 )?)
+            }),
+            LanguageName::Java => Language::Java(ProtoOptions { java_package, go_module: None }),
+            LanguageName::Proto => Language::Proto(ProtoOptions {
+                java_package,
+                go_module: known_go_module(output.module.as_ref(), &out),
             }),
             LanguageName::Python => Language::Python(output.runtime.unwrap_or_default()),
             LanguageName::Rust => Language::Rust,
@@ -199,8 +217,12 @@ fn check_language_keys(out: &Path, table: &OutputTable) -> Result<(), Failure> {
     let go = (LanguageName::Go, "go");
     let rust = (LanguageName::Rust, "rust");
     let typescript = (LanguageName::TypeScript, "typescript");
+    let java = (LanguageName::Java, "java");
+    // A proto output serves every language that protoc generates.
+    let is_proto = output.lang == LanguageName::Proto;
     let keys = [
-        ("module", output.module.is_some(), go),
+        ("module", output.module.is_some() && !is_proto, go),
+        ("java_package", table.java_package.is_some() && !is_proto, java),
         ("go_packages", table.go_packages.is_some(), go),
         ("extern_path", !settings.extern_path.is_empty(), rust),
         ("type_attribute", !settings.type_attributes.is_empty(), rust),
@@ -219,9 +241,20 @@ fn check_language_keys(out: &Path, table: &OutputTable) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Rejects a setting that needs code from `gen` where protoc writes it.
+fn check_stubs(out: &Path, lang: LanguageName, key: &str, is_set: bool) -> Result<(), Failure> {
+    if is_set && matches!(lang, LanguageName::Java | LanguageName::Proto) {
+        let what = format!("{}: `{key}` does not apply to Java or proto outputs", out.display());
+        return Err(Failure::usage(what).next_step("leave it out"));
+    }
+    Ok(())
+}
+
 fn language_name(lang: Lang) -> LanguageName {
     match lang {
         Lang::Go => LanguageName::Go,
+        Lang::Java => LanguageName::Java,
+        Lang::Proto => LanguageName::Proto,
         Lang::Python => LanguageName::Python,
         Lang::Rust => LanguageName::Rust,
         Lang::TypeScript => LanguageName::TypeScript,
@@ -244,6 +277,9 @@ fn check_runtime(
             "`runtime` applies only to Go, Python and TypeScript",
             "leave it out: in Rust the runtime is the crate `qwerq`",
         ),
+        LanguageName::Java | LanguageName::Proto if runtime.is_some() => {
+            refuse("`runtime` applies only to Go, Python and TypeScript", "leave it out")
+        }
         LanguageName::Python | LanguageName::Rust | LanguageName::TypeScript if otel => {
             refuse("`otel` in `with` applies only to Go", "leave it out")
         }
@@ -258,12 +294,14 @@ fn check_runtime(
 
 /// Returns the import path of the output folder: the given one, or else the module path plus the
 /// folder's path within the module.
+fn known_go_module(given: Option<&String>, out: &Path) -> Option<String> {
+    given.cloned().or_else(|| Some(GoModule::containing(out)?.import_path(out)))
+}
+
+/// Like [`known_go_module`], but fails with the advice `otherwise` if the path is unknown.
 fn go_module(given: Option<&String>, out: &Path, otherwise: &str) -> Result<String, Failure> {
-    if let Some(module) = given {
-        return Ok(module.clone());
-    }
-    if let Some(module) = GoModule::containing(out) {
-        return Ok(module.import_path(out));
+    if let Some(module) = known_go_module(given, out) {
+        return Ok(module);
     }
     let out = paths::absolute(out);
     let failure =

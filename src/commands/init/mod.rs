@@ -11,6 +11,7 @@ macro_rules! template {
 }
 
 mod go;
+mod java;
 mod node_manager;
 mod package_json;
 mod python;
@@ -23,12 +24,12 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use qwerq_codegen::config::CONFIG;
 use qwerq_text::shell_word;
 
+use super::r#gen::RuntimeName;
 use super::r#gen::offline::Project;
-use super::r#gen::{Lang, RuntimeName};
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
 use crate::output::{self, Output};
@@ -44,6 +45,17 @@ Examples:
   qwer-q init shop --lang typescript
   qwer-q init                          # in an existing project
   qwer-q init --runtime package        # without a copy of the client library";
+
+/// A language that has a project template.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Lang {
+    Go,
+    Java,
+    Python,
+    Rust,
+    #[value(name = "typescript", alias = "ts")]
+    TypeScript,
+}
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
@@ -92,19 +104,25 @@ pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
 }
 
 fn detect(dir: &Path) -> Result<Lang, Failure> {
-    let mut found = vec![Lang::TypeScript, Lang::Python, Lang::Go, Lang::Rust];
+    let mut found = Lang::value_variants().to_vec();
     found.retain(|lang| scaffold::is_project(*lang, dir));
     let problem = match found[..] {
         [lang] => return Ok(lang),
         [] => "there is no project here to detect the language from",
         _ => "the project uses several languages",
     };
-    Err(Failure::usage(problem).next_step("add --lang with typescript, python, go or rust"))
+    Err(Failure::usage(problem).next_step("add --lang with typescript, python, go, rust or java"))
 }
 
 /// Returns the source of the client package, or `None` if the project takes the language's default
 /// or a copy.
 fn package_source(args: &InitArgs, lang: Lang) -> Result<Option<Source>, Failure> {
+    let wants_package = args.runtime == Some(RuntimeName::Package) || args.runtime_source.is_some();
+    if lang == Lang::Java && wants_package {
+        let failure = Failure::usage("the Java library is always copied into the project");
+        return Err(failure.next_step("leave out --runtime and --runtime-source"));
+    }
+
     let problem = match (args.runtime, &args.runtime_source) {
         (Some(RuntimeName::Copy), Some(_)) => "--runtime-source applies only to a package",
         (Some(RuntimeName::Copy), None) if lang == Lang::Rust => {

@@ -9,8 +9,8 @@ use std::path::Path;
 use qwerq_codegen::config::{self, CONFIG};
 
 use super::source::Source;
-use super::{go, python, rust, typescript};
-use crate::commands::r#gen::{Lang, paths};
+use super::{Lang, go, java, python, rust, typescript};
+use crate::commands::r#gen::paths;
 use crate::input::text;
 
 /// A project with its placeholders filled in.
@@ -53,6 +53,8 @@ pub(super) struct Template {
     pub(super) proto: Option<&'static str>,
     /// Further lines of the `[[output]]` table.
     pub(super) output_keys: Vec<&'static str>,
+    /// The options of the contract's file, each followed by a blank line.
+    pub(super) proto_options: &'static str,
     /// The files that only a new project gets.
     pub(super) manifests: Vec<(&'static str, &'static str)>,
     pub(super) programs: Vec<(&'static str, &'static str)>,
@@ -71,6 +73,7 @@ pub(super) fn is_project(lang: Lang, dir: &Path) -> bool {
         Lang::TypeScript => &["package.json", "tsconfig.json"],
         Lang::Python => &["pyproject.toml", "requirements.txt", "setup.py", "Pipfile", "manage.py"],
         Lang::Go => &["go.mod"],
+        Lang::Java => &["pom.xml", "build.gradle", "build.gradle.kts"],
         Lang::Rust => &["Cargo.toml"],
     };
     markers.iter().any(|name| dir.join(name).is_file())
@@ -86,6 +89,7 @@ impl Scaffold {
             Lang::TypeScript => typescript::template(dir, is_new, package),
             Lang::Python => python::template(dir, is_new, package),
             Lang::Go => go::template(dir, package),
+            Lang::Java => java::template(dir, is_new),
             Lang::Rust => rust::template(dir, is_new, &source),
         };
         if package.is_some() && lang != Lang::Rust {
@@ -146,6 +150,7 @@ impl Template {
 
         [("lang", self.lang), ("out", self.out), ("proto", proto), ("output_keys", &output_keys)]
             .into_iter()
+            .chain([("proto_options", self.proto_options)])
             .chain(values)
             .chain([("prefix", prefix)])
             .fold(text.to_owned(), |text, (name, value)| {
@@ -184,7 +189,7 @@ fn is_in_use(path: &Path) -> bool {
     if path.extension().is_some_and(|extension| extension == "go") {
         return path.parent().is_some_and(Path::exists);
     }
-    let extensions = ["", "js", "py", "rs", "ts", "tsx"];
+    let extensions = ["", "java", "js", "py", "rs", "ts", "tsx"];
     extensions.iter().any(|extension| path.with_extension(extension).exists())
 }
 

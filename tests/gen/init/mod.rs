@@ -85,6 +85,21 @@ fn the_printed_commands_deliver_an_order_in_rust() {
     deliver_in_new_folder("rust");
 }
 
+#[test]
+fn the_printed_commands_deliver_an_order_in_java_and_a_renamed_field_fails_the_build() {
+    if !tool::are_installed(&["mvn"]) {
+        return;
+    }
+    let project = Project::empty();
+    let terminal = Terminal::new(&project, "shop");
+    assert_eq!(terminal.deliver(&terminal.init(&["--lang", "java"])), ["shop"; 2]);
+
+    project.edit("shop/proto/shop/v1/order.proto", "total_cents", "amount_cents");
+    project.run_in("shop", 0, &["gen"]);
+    let said = terminal.run("! mvn -q -B compile");
+    contains_all(&said, &["Publisher.java", "setTotalCents", "Billing.java", "getTotalCents"]);
+}
+
 const GO_MOD: &str = "module example.com/app\n\ngo 1.27\n";
 const CARGO_TOML: &str = "[package]\nname = \"app\"\nedition = \"2021\"\n";
 
@@ -101,6 +116,13 @@ fn an_existing_project_is_detected_and_keeps_its_files() {
         ("typescript", "package.json", "{}", "src/worker.ts", "src/qwerq_worker.ts"),
         ("python", "pyproject.toml", "", "queues.py", "qwerq_queues/__init__.py"),
         ("go", "go.mod", GO_MOD, "cmd/worker/run.go", "cmd/qwerq_worker/main.go"),
+        (
+            "java",
+            "pom.xml",
+            "<project/>",
+            "src/main/java/shop/Billing.java",
+            "src/main/java/qwerq_shop/Billing.java",
+        ),
         ("rust", "Cargo.toml", CARGO_TOML, "src/main.rs", "examples/worker.rs"),
     ] {
         let project = existing(manifest, text, source);

@@ -7,10 +7,10 @@ use std::process::{Child, Command};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::support::broker::Broker;
-use crate::support::cargo;
 use crate::support::cli::{json_lines, stderr, stdout};
 use crate::support::patience::until;
 use crate::support::project::Project;
+use crate::support::{cargo, tool};
 
 /// A shell in one folder of a project.
 pub(super) struct Terminal<'a> {
@@ -29,6 +29,7 @@ impl<'a> Terminal<'a> {
         let mut shell = cargo::without_package(Command::new("sh"));
         shell.args(["-ec", &format!("PATH=$TOOLS:$PATH; {script}")]);
         shell.current_dir(self.project.path(self.folder));
+        shell.env("PATH", tool::path());
         shell.env("TOOLS", self.project.path(".tools/bin"));
         shell.env("CARGO_TARGET_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("init"));
         shell.env("CARGO_PROFILE_DEV_DEBUG", "false").env("GOFLAGS", "-trimpath");

@@ -4,6 +4,7 @@
 
 mod files;
 mod go;
+mod java;
 mod javascript;
 mod oldest;
 mod python;
@@ -22,7 +23,7 @@ use files::Files;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The checks to run.
-    #[arg(default_values = ["rust", "dependencies", "notices", "go", "python", "javascript", "scripts"])]
+    #[arg(default_values = ["rust", "dependencies", "notices", "go", "java", "python", "javascript", "scripts"])]
     checks: Vec<Check>,
 }
 
@@ -37,11 +38,13 @@ enum Check {
     Notices,
     /// gofmt and go vet.
     Go,
+    /// google-java-format.
+    Java,
     /// Ruff, mypy and pyright.
     Python,
     /// Prettier, ESLint and tsc, on JavaScript and TypeScript.
     Javascript,
-    /// ShellCheck, and actionlint on GitHub workflows.
+    /// ShellCheck, actionlint on GitHub workflows, and the syntax checks of Ruby and PHP.
     Scripts,
     /// `cargo doc`, and the Rust client without default features and with its oldest dependencies.
     /// They need further builds.
@@ -55,6 +58,7 @@ impl Check {
             Check::Dependencies => run_all(vec![rust::dependencies()]),
             Check::Notices => notices::check(),
             Check::Go => run_all(go::steps(&Files::list(root())?)),
+            Check::Java => run_all(java::steps(&Files::list(root())?)),
             Check::Python => run_all(python::steps(&Files::list(root())?)),
             Check::Javascript => run_all(javascript::steps(&Files::list(root())?)),
             Check::Scripts => run_all(scripts::steps(&Files::list(root())?)),

@@ -128,7 +128,8 @@ fn float(value: f64, shown: &str) -> String {
 
 /// Formats a string or bytes literal. Everything but printable ASCII is escaped, so that the file
 /// is ASCII.
-pub(crate) fn quoted(bytes: &[u8]) -> String {
+#[must_use]
+pub fn quoted(bytes: &[u8]) -> String {
     let mut text = String::from("\"");
     for byte in bytes {
         match byte {

@@ -1,10 +1,10 @@
 //! Prints descriptors as .proto text, for contracts that came without source. protoc compiles the
 //! text to the same descriptors.
 //!
-//! The text has no comments, and uses fully qualified type names. Options are read with
-//! `prost-reflect`, which gets files in editions in lowered form. The structure is read from the
-//! original descriptors.
+//! The text uses fully qualified type names. Options are read with `prost-reflect`, which gets files
+//! in editions in lowered form. The structure is read from the original descriptors.
 
+mod comments;
 mod constant;
 mod features;
 mod nested;
@@ -20,8 +20,9 @@ use prost_types::{
 };
 use qwerq_proto::wire::SourceFile;
 
+use self::comments::Comments;
 use self::constant::Constants;
-pub(crate) use self::constant::quoted;
+pub use self::constant::quoted;
 use self::features::SourceFeatures;
 use self::nested::Nested;
 use crate::bundled::{self, is_bundled, needs_newer_descriptor};
@@ -42,6 +43,18 @@ const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 /// # Errors
 /// Fails if the set does not link, or has something that .proto text cannot express.
 pub fn print(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
+    print_files(descriptor_set, false)
+}
+
+/// Like [`print`], but keeps the comments of declarations.
+///
+/// # Errors
+/// As [`print`].
+pub fn print_with_comments(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
+    print_files(descriptor_set, true)
+}
+
+fn print_files(descriptor_set: &[u8], has_comments: bool) -> Result<Vec<SourceFile>, String> {
     let raw_files = split(Bytes::copy_from_slice(descriptor_set)).map_err(text)?;
     let files = raw_files
         .iter()
@@ -78,6 +91,7 @@ pub fn print(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
             pool: &pool,
             extensions: &extensions,
             constants: Constants { in_editions: &in_editions },
+            comments: has_comments.then(|| Comments::of(file)),
             out: String::new(),
             depth: 0,
             syntax,
@@ -142,6 +156,7 @@ struct Writer<'a> {
     /// By full name.
     extensions: &'a HashMap<String, ExtensionDescriptor>,
     constants: Constants<'a>,
+    comments: Option<Comments<'a>>,
     out: String,
     depth: usize,
     syntax: Syntax,
@@ -159,6 +174,18 @@ impl Writer<'_> {
         self.out.push('\n');
     }
 
+    /// Prints the comments of a declaration. With comments, top-level ones get a blank line too.
+    fn comment(&mut self, full_name: &str) {
+        let Some(comments) = &self.comments else { return };
+        let lines = comments.lines(full_name);
+        if self.depth == 0 && !self.out.is_empty() {
+            self.out.push('\n');
+        }
+        for line in lines {
+            if line.is_empty() { self.out.push('\n') } else { self.line(&line) }
+        }
+    }
+
     /// `head {`, the body, `}`.
     fn block(&mut self, head: &str, body: impl FnOnce(&mut Self)) {
         self.line(&format!("{head} {{"));
@@ -172,6 +199,7 @@ impl Writer<'_> {
         if self.source_features.is_retained {
             self.line(RETAIN_OPTIONS);
         }
+        self.comment(comments::SYNTAX);
         self.line(match self.syntax {
             Syntax::Proto2 => "syntax = \"proto2\";",
             Syntax::Proto3 => "syntax = \"proto3\";",
@@ -179,6 +207,7 @@ impl Writer<'_> {
             Syntax::Edition2024 => "edition = \"2024\";",
         });
         if !file.package().is_empty() {
+            self.comment(comments::PACKAGE);
             self.line(&format!("package {};", file.package()));
         }
 
@@ -208,6 +237,7 @@ impl Writer<'_> {
         for service in &file.service {
             let name = join(file.package(), service.name());
             let Some(descriptor) = self.pool.get_service_by_name(&name) else { continue };
+            self.comment(&name);
             self.block(&format!("service {}", service.name()), |writer| {
                 writer.options(&descriptor.options(), &[]);
                 for method in descriptor.methods() {
@@ -233,6 +263,7 @@ impl Writer<'_> {
                         stream(method.is_server_streaming()),
                         method.output().full_name(),
                     );
+                    writer.comment(&join(&name, method.name()));
                     writer.block(&head, |writer| writer.options(&method.options(), &[]));
                 }
             });
@@ -241,6 +272,7 @@ impl Writer<'_> {
 
     fn message(&mut self, scope: &str, message: &DescriptorProto) {
         let name = join(scope, message.name());
+        self.comment(&name);
         self.block(&format!("{}message {}", self.visibility(&name), message.name()), |writer| {
             writer.body(&name, message)
         });
@@ -307,6 +339,7 @@ impl Writer<'_> {
                     for member in &members {
                         self.before_own_type(name, member, &mut nested);
                     }
+                    self.comment(&join(name, oneof.name()));
                     self.block(&format!("oneof {}", oneof.name()), |writer| {
                         writer.options(&oneof.options(), &[]);
                         for member in &members {
@@ -387,6 +420,7 @@ impl Writer<'_> {
         };
         let options = options.map(|options| self.settings(&options)).unwrap_or_default();
         let brackets = brackets(field, options);
+        self.comment(&join(scope, field.name()));
         match (map, own) {
             (Some(entry), _) => {
                 let key = type_name(&entry.field[0]);
@@ -399,6 +433,7 @@ impl Writer<'_> {
             }
             (None, Some(group)) if field.r#type() == Type::Group => {
                 let head = format!("{label}group {} = {}{brackets}", group.name(), field.number());
+                self.comment(&join(scope, group.name()));
                 self.block(&head, |writer| writer.body(&join(scope, group.name()), group));
             }
             _ => self.line(&format!(
@@ -434,6 +469,7 @@ impl Writer<'_> {
             .pool
             .get_enum_by_name(&join(scope, enumeration.name()))
             .expect("the pool holds the enums of its files");
+        self.comment(descriptor.full_name());
         self.block(
             &format!("{}enum {}", self.visibility(descriptor.full_name()), enumeration.name()),
             |writer| {
@@ -444,6 +480,7 @@ impl Writer<'_> {
                 for (value, known) in enumeration.value.iter().zip(descriptor.values()) {
                     let known = by_name.get(value.name()).cloned().unwrap_or(known);
                     let options = writer.settings(&known.options());
+                    writer.comment(&join(descriptor.full_name(), value.name()));
                     writer.line(&format!(
                         "{} = {}{};",
                         value.name(),
@@ -510,7 +547,9 @@ fn span(first: i32, last: i32, max: i32) -> String {
     }
 }
 
-fn type_name(field: &FieldDescriptorProto) -> String {
+/// Returns the type of a field as its declaration has it, such as `int64` or `.shop.v1.Order`.
+#[must_use]
+pub fn type_name(field: &FieldDescriptorProto) -> String {
     match field.r#type() {
         Type::Message | Type::Enum | Type::Group => field.type_name().to_owned(),
         scalar => scalar.as_str_name().trim_start_matches("TYPE_").to_lowercase(),
@@ -519,7 +558,8 @@ fn type_name(field: &FieldDescriptorProto) -> String {
 
 /// Formats a field's default, JSON name and options in brackets. Returns an empty string if it has
 /// none.
-fn brackets(field: &FieldDescriptorProto, options: Vec<(String, String)>) -> String {
+#[must_use]
+pub fn brackets(field: &FieldDescriptorProto, options: Vec<(String, String)>) -> String {
     let mut all = Vec::new();
     if let Some(default) = &field.default_value {
         all.push((

@@ -31,6 +31,8 @@ mod unsupported;
 #[cfg(test)]
 mod wire;
 
+pub(super) use package::BUILD_SUFFIXES;
+
 use std::{collections::BTreeSet, path::PathBuf};
 
 use qwerq_sdk_templates::go::{MessagesFile, OTEL, RUNTIME, RUNTIME_MODULE};
@@ -62,7 +64,7 @@ const FILE_SYNTAX: i32 = 12;
 
 /// The built-in members of `Queues`, and the prefix of its serve methods.
 pub(crate) const RESERVED: Reserved =
-    Reserved { members: &["client", "close"], prefixes: &["serve"] };
+    Reserved { members: &["client", "close"], prefixes: &["serve"], affixes: &[] };
 
 /// Emits the whole tree. Errors and warnings go to `diagnostics`.
 pub(crate) fn lower(

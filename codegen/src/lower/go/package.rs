@@ -48,7 +48,7 @@ const SPECIAL_FOLDERS: [&str; 8] =
     ["internal", "testdata", "vendor", RUNTIME, "aux", "con", "nul", "prn"];
 
 /// File name suffixes that Go treats as build constraints.
-const BUILD_SUFFIXES: &str = " aix android darwin dragonfly freebsd hurd illumos ios js linux \
+pub(crate) const BUILD_SUFFIXES: &str = " aix android darwin dragonfly freebsd hurd illumos ios js linux \
     nacl netbsd openbsd plan9 solaris wasip1 windows zos 386 amd64 amd64p32 arm arm64 arm64be \
     armbe loong64 mips mips64 mips64le mips64p32 mips64p32le mipsle ppc ppc64 ppc64le riscv \
     riscv64 s390 s390x sparc sparc64 wasm test ";

@@ -98,7 +98,7 @@ fn without_json_names(part: Part, bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Returns a field's default JSON name: underscores are removed and the next letter is capitalized.
-pub(super) fn json_name(name: &[u8]) -> Vec<u8> {
+fn json_name(name: &[u8]) -> Vec<u8> {
     let before = std::iter::once(&b' ').chain(name);
     let letters = name.iter().zip(before).filter(|(letter, _)| **letter != b'_');
     letters

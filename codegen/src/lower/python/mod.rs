@@ -34,7 +34,7 @@ use types::Types;
 
 /// The built-in members of `Queues`.
 pub(crate) const RESERVED: Reserved =
-    Reserved { members: &["client", "close", "connect"], prefixes: &[] };
+    Reserved { members: &["client", "close", "connect"], prefixes: &[], affixes: &[] };
 
 /// Emits the whole tree. Errors and warnings go to `diagnostics`.
 pub(crate) fn lower(

@@ -10,11 +10,11 @@ use qwerq_sdk_templates::python::SubsetView;
 
 use super::{
     clients::Clients,
-    descriptor::json_name,
     fields::{field_methods, is_message, map_entry, scalar},
     names::is_keyword,
     types::MESSAGE_MEMBERS,
 };
+use crate::lower::subset::paths_below;
 
 impl Clients<'_> {
     /// Adds the protocol `name` for the `paths` of a message, and those of its nested subsets.
@@ -26,12 +26,7 @@ impl Clients<'_> {
         let mut read = Vec::new();
         let mut fields = Vec::new();
         for field in &message.field {
-            let below: Vec<&str> = paths
-                .iter()
-                .map(|path| path.split_once('.').unwrap_or((path, "")))
-                .filter(|(step, _)| selects(step, message, field))
-                .map(|(_, rest)| rest)
-                .collect();
+            let below = paths_below(paths, message, field);
             if below.is_empty() {
                 continue;
             }
@@ -84,14 +79,4 @@ impl Clients<'_> {
             }
         }
     }
-}
-
-/// Returns whether a step of a path is the field's name, its JSON name or the name of its oneof.
-fn selects(step: &str, message: &DescriptorProto, field: &FieldDescriptorProto) -> bool {
-    let oneof = field.oneof_index.and_then(|at| message.oneof_decl.get(usize::try_from(at).ok()?));
-    let is_json_name = match &field.json_name {
-        Some(name) => name == step,
-        None => json_name(field.name().as_bytes()) == step.as_bytes(),
-    };
-    field.name() == step || is_json_name || oneof.is_some_and(|oneof| oneof.name() == step)
 }

@@ -49,7 +49,8 @@ const SERVICES_MODULE: &str = "rpc_services";
 const ROOT_TYPES: [&str; 1] = ["Queues"];
 
 /// The built-in members of `Queues`.
-pub(crate) const RESERVED: Reserved = Reserved { members: &["new", "client"], prefixes: &[] };
+pub(crate) const RESERVED: Reserved =
+    Reserved { members: &["new", "client"], prefixes: &[], affixes: &[] };
 
 /// Emits the whole tree. Errors and warnings go to `diagnostics`.
 pub(crate) fn lower(

@@ -45,6 +45,7 @@ pub(crate) const RESERVED: Reserved = Reserved {
         "prototype",
     ],
     prefixes: &[],
+    affixes: &[],
 };
 
 /// The inputs of the client files and the index.

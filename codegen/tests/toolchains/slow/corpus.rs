@@ -16,13 +16,14 @@ use std::{
 };
 
 use qwerq_codegen::{
-    contract::{Language, Request, Runtime, TypeScriptOptions, TypeSource},
+    contract::{Language, ProtoOptions, Request, Runtime, TypeScriptOptions, TypeSource},
     diagnostic::Severity,
     generate,
     output::Output,
 };
 use qwerq_test_support::cargo;
 use qwerq_test_support::report::print_uncaptured;
+use qwerq_test_support::stubs::Protoc;
 use qwerq_test_support::{corpus, go};
 
 use crate::support::{
@@ -559,4 +560,41 @@ fn python_has_the_names_and_descriptors_of_protoc() {
         emitted.left_out
     ));
     assert!(differing.is_empty() && compared > 0, "{differing:#?}");
+}
+
+/// protoc may refuse a file of ours only if it also refuses the original, as PHP does with proto2.
+#[test]
+fn protoc_generates_every_language_from_the_proto_output() {
+    let (Some(protoc), Some(sample)) = (Protoc::find(), sample()) else { return };
+    let language = Language::Proto(ProtoOptions::default());
+    let scratch = tempfile::tempdir().expect("a temporary directory");
+    let original = scratch.path().join("original.binpb");
+    let (mut generated, mut unsupported) = (0, 0);
+    let mut left_out = BTreeSet::new();
+    for batch in Batch::of(&sample.roots) {
+        let (types, output) = emit(&language, &batch, &mut left_out);
+        let tree = tempfile::tempdir().expect("a temporary directory");
+        output.write(tree.path()).expect("writable");
+        fs::write(&original, &types.descriptor_set).expect("writable");
+
+        for language in super::protoc::LANGUAGES {
+            for file in output.files.iter().map(|file| &file.path) {
+                let run = |mut protoc: Command| {
+                    protoc.arg(format!("--{language}_out")).arg(scratch.path()).arg(file);
+                    protoc.output().expect("protoc starts")
+                };
+                let ours = run(protoc.importing_from(tree.path()));
+                if ours.status.success() {
+                    generated += 1;
+                    continue;
+                }
+                let theirs = run(protoc.reading(&original));
+                let said = String::from_utf8_lossy(&ours.stderr);
+                assert!(!theirs.status.success(), "{language}, {}: {said}", file.display());
+                unsupported += 1;
+            }
+        }
+    }
+    assert!(left_out.is_empty(), "{left_out:?}");
+    print_uncaptured(&format!("protoc: {generated} files generated, {unsupported} unsupported"));
 }
