@@ -22,9 +22,9 @@ use options::LanguageOptions;
 use tree::Tree;
 
 /// All services share one namespace with their messages, and with what protoc's plugins derive from
-/// their names.
+/// their names. In a service named `Publish`, the method `PublishBatch` would hide that message.
 pub(crate) const RESERVED: Reserved = Reserved {
-    members: &["bind_service", "descriptor"],
+    members: &["bind_service", "descriptor", "publish"],
     prefixes: &[],
     affixes: &[
         ("", "_ack"),

@@ -14,6 +14,12 @@ use crate::support::request_in;
 /// The languages that protoc generates without a plugin, and that have no client of ours.
 pub(super) const LANGUAGES: [&str; 5] = ["csharp", "java", "php", "python", "ruby"];
 
+/// Without `base_namespace`, C# writes all files into one folder, where equal names collide.
+pub(super) fn output_flag(language: &str, folder: &Path) -> String {
+    let options = if language == "csharp" { "base_namespace=:" } else { "" };
+    format!("--{language}_out={options}{}", folder.display())
+}
+
 /// Keywords, names that the generators derive from other names, and suffixes that Go reads.
 const QUEUES: &str = "9lives 1 a-_.b A.B a.b class close connect descriptor empty list load_test \
     new-orders notify orders Orders orders-ack orders.batch orders.grpc orders.message orders-proto \
@@ -78,7 +84,7 @@ fn protoc_generates_every_language_for_awkward_queue_names() {
     generate(out.path(), false);
     for language in LANGUAGES {
         let mut command = protoc.command(&out.path().join("proto"));
-        succeed(command.arg(format!("--{language}_out")).arg(out.path()));
+        succeed(command.arg(output_flag(language, out.path())));
     }
 }
 

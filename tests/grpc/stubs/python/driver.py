@@ -4,9 +4,10 @@ import sys
 from pathlib import Path
 
 import grpc  # type: ignore[import-untyped, unused-ignore]
-from queues import orders_pb2, orders_pb2_grpc
 from qwerq.rpc.v1 import rpc_pb2
 from shop.v1 import order_pb2
+
+from queues import orders_pb2, orders_pb2_grpc
 
 address, token, ca = sys.argv[1:]
 if ca:
