@@ -7,6 +7,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use serde_json::{Value, json};
 
+use super::stubs::TOKEN;
 use crate::support::child::Finish;
 use crate::support::cli::stderr;
 use crate::support::patience::TimeoutReader;
@@ -85,6 +86,8 @@ impl Tool {
     fn call(self, command: &mut Command, target: &Target, path: &str, request: &Value) {
         let Target { address, token, ca } = target;
         let common = ["-H", &format!("authorization: Bearer {token}"), "-d", &request.to_string()];
+        // If reflection is refused, `buf curl` only says that it has not found the service.
+        let reflect = ["--reflect-header", &format!("authorization: Bearer {TOKEN}")];
         match (self, ca.as_str()) {
             (Tool::Grpcurl, "") => {
                 command.args(common).args(["-plaintext", &address.to_string(), path])
@@ -94,11 +97,11 @@ impl Tool {
             }
             (Tool::BufCurl, "") => {
                 let url = format!("http://{address}/{path}");
-                command.args(["curl", "--http2-prior-knowledge", &url]).args(common)
+                command.args(["curl", "--http2-prior-knowledge", &url]).args(common).args(reflect)
             }
             (Tool::BufCurl, _) => {
                 let url = format!("https://{address}/{path}");
-                command.args(["curl", "--cacert", ca, &url]).args(common)
+                command.args(["curl", "--cacert", ca, &url]).args(common).args(reflect)
             }
         };
     }

@@ -27,7 +27,7 @@ use crate::support::report::{in_target, installed, python_with_protoc};
 use crate::support::root;
 use crate::support::stubs::{Java, Protoc, files_in, succeed};
 
-const TOKEN: &str = "secret";
+pub(super) const TOKEN: &str = "secret";
 
 /// The folder of the proto output.
 const OUT: &str = "go/gen";
@@ -96,7 +96,7 @@ fn tool_passes(tool: Tool, program: &Path) {
     let project = generated();
     let file = project.read(&format!("{OUT}/queues/orders.proto"));
     let package = file.lines().find_map(|line| line.strip_prefix("package ")?.strip_suffix(';'));
-    let service = format!("{}.Orders", package.expect("the file has a package"));
+    let service = format!("{}.Queue", package.expect("the file has a package"));
     passes(&project, |target| Driver::tool(tool, program, &service, target));
 }
 
