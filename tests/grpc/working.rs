@@ -10,7 +10,7 @@ use crate::support::patience::until;
 use crate::{FIELDS, Order, count, port, register, rest, start};
 
 fn dead_letters(broker: &Broker, queue: &str) -> Value {
-    rest(broker, "GET", &format!("queues/{queue}/dlq"), &Value::Null).ok()["messages"].take()
+    rest(broker, "GET", &format!("queues/{queue}/dlq"), &Value::Null).ok()["letters"].take()
 }
 
 #[test]

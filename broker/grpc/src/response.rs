@@ -56,11 +56,16 @@ impl hyper::body::Body for Buffered {
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        if let Some(unsent) = self.unsent.take() {
+        let data = self.parts.pop_front().map(Frame::data);
+        let frame = data.or_else(|| self.trailers.take().map(Frame::trailers));
+        // The server takes the first frame even if it cannot send yet, and a caller can use nothing
+        // before the last one.
+        if self.is_end_stream()
+            && let Some(unsent) = self.unsent.take()
+        {
             unsent.mark_sent();
         }
-        let data = self.parts.pop_front().map(Frame::data);
-        Poll::Ready(data.or_else(|| self.trailers.take().map(Frame::trailers)).map(Ok))
+        Poll::Ready(frame.map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -43,7 +43,7 @@ fn a_worker_gets_no_message_that_it_would_misread() {
     let raw = ask(broker.http, "POST", &format!("{BILLS}/fetch"), &headers, request.as_bytes());
     assert_eq!(raw.status, 204);
     let letters = get(&broker, &format!("{BILLS}/dlq")).ok();
-    assert_eq!(letters["messages"][0]["body"], json!({"id": "b", "seconds": "60"}));
+    assert_eq!(letters["letters"][0]["body"], json!({"id": "b", "seconds": "60"}));
 }
 
 #[test]
