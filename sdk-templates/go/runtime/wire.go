@@ -257,6 +257,7 @@ type wireFetch struct {
 	Contract            []byte       `wire:"8,contract"`
 	Reads               *wireReads   `wire:"9,reads"`
 	Descriptors         []byte       `wire:"10,descriptors"`
+	Claims              bool         `wire:"11,claims"`
 }
 
 type wireFetched struct {
@@ -393,14 +394,15 @@ type wireSchemaFinding struct {
 }
 
 type wireFindingClient struct {
-	Client        string `wire:"1,client"`
-	ClientVersion string `wire:"2,client_version"`
-	Role          string `wire:"3,role"`
-	Group         string `wire:"4,group"`
-	Breaks        bool   `wire:"5,breaks"`
-	Reads         string `wire:"6,reads"`
-	Connected     bool   `wire:"7,connected"`
-	UnseenMS      uint64 `wire:"8,unseen_ms"`
+	Client        string   `wire:"1,client"`
+	ClientVersion string   `wire:"2,client_version"`
+	Role          string   `wire:"3,role"`
+	Group         string   `wire:"4,group"`
+	Breaks        bool     `wire:"5,breaks"`
+	Reads         string   `wire:"6,reads"`
+	Connected     bool     `wire:"7,connected"`
+	UnseenMS      uint64   `wire:"8,unseen_ms"`
+	Tokens        []string `wire:"9,tokens"`
 }
 
 type wireSchemaSelect struct {
@@ -428,6 +430,7 @@ type wireSchemaClient struct {
 	ClientVersion string     `wire:"8,client_version"`
 	Reads         *wireReads `wire:"9,reads"`
 	Stopped       bool       `wire:"10,stopped"`
+	Tokens        []string   `wire:"11,tokens"`
 }
 
 type wireClientList struct {
