@@ -157,14 +157,14 @@ async fn run(
     let (action, parameters) = protocol.read(head, request.body.clone())?;
     // The first word names the SDK and its version.
     let client = client_name(&head.headers, NAME).split(' ').next().unwrap_or(NAME);
-    let mut call = Call {
+    let call = Call {
         endpoint,
         session: peer.sessions().get(broker, &caller, ClientId::named(client)),
         peer,
         head,
         trace_id: text_of(&head.headers, TRACE_ID),
     };
-    let result = actions::run(&mut call, &action, &parameters).await?;
+    let result = actions::run(&call, &action, &parameters).await?;
     Ok(protocol.answer(&action, result))
 }
 

@@ -42,12 +42,12 @@ pub(super) struct Sources {
     next_token: Option<String>,
 }
 
-pub(super) async fn queues(call: &mut Call<'_>, mut request: Request) -> Result<Queues, Error> {
+pub(super) async fn queues(call: &Call<'_>, mut request: Request) -> Result<Queues, Error> {
     let prefix = request.queue_name_prefix.take().unwrap_or_default();
     page(call, &request, QueueNames { prefix, ..QueueNames::default() }).await
 }
 
-pub(super) async fn sources(call: &mut Call<'_>, request: Request) -> Result<Sources, Error> {
+pub(super) async fn sources(call: &Call<'_>, request: Request) -> Result<Sources, Error> {
     let (name, _) = call.to_read(request.queue_url.as_deref()).await?;
     if let Some(source) = name.queue.strip_suffix(DLQ_SUFFIX) {
         let view = call

@@ -45,7 +45,7 @@ pub(crate) struct Call<'a> {
 
 /// Runs an action. Its parameters and result are JSON.
 pub(crate) async fn run(
-    call: &mut Call<'_>,
+    call: &Call<'_>,
     action: &str,
     parameters: &[u8],
 ) -> Result<Vec<u8>, Error> {

@@ -148,7 +148,7 @@ pub(super) struct Cancelled {
     approximate_number_of_messages_moved: u64,
 }
 
-pub(super) async fn start(call: &mut Call<'_>, request: Request) -> Result<Started, Error> {
+pub(super) async fn start(call: &Call<'_>, request: Request) -> Result<Started, Error> {
     let source_arn = required("SourceArn", request.source_arn)?;
     let source = queue(call, "SourceArn", &source_arn, (Opcode::Redrive, Right::Manage)).await?;
     let rate = within(
@@ -206,7 +206,7 @@ pub(super) async fn start(call: &mut Call<'_>, request: Request) -> Result<Start
     Ok(Started { task_handle })
 }
 
-pub(super) async fn list(call: &mut Call<'_>, request: Request) -> Result<Tasks, Error> {
+pub(super) async fn list(call: &Call<'_>, request: Request) -> Result<Tasks, Error> {
     let source = queue(
         call,
         "SourceArn",
@@ -227,7 +227,7 @@ pub(super) async fn list(call: &mut Call<'_>, request: Request) -> Result<Tasks,
     })
 }
 
-pub(super) async fn cancel(call: &mut Call<'_>, request: Request) -> Result<Cancelled, Error> {
+pub(super) async fn cancel(call: &Call<'_>, request: Request) -> Result<Cancelled, Error> {
     let text = required("TaskHandle", request.task_handle)?;
     let handle =
         BASE64.decode(&text).ok().and_then(|json| serde_json::from_slice::<Handle>(&json).ok());

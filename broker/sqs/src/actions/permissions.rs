@@ -23,7 +23,7 @@ pub(super) struct Request {
     actions: Option<Vec<String>>,
 }
 
-pub(super) async fn add(call: &mut Call<'_>, request: Request) -> Result<(), Error> {
+pub(super) async fn add(call: &Call<'_>, request: Request) -> Result<(), Error> {
     let view = call.to_update(request.queue_url.as_deref()).await?;
     let label = required("Label", request.label)?;
     let accounts = request
@@ -64,7 +64,7 @@ pub(super) async fn add(call: &mut Call<'_>, request: Request) -> Result<(), Err
     write(call, &view, policy, statements).await
 }
 
-pub(super) async fn remove(call: &mut Call<'_>, request: Request) -> Result<(), Error> {
+pub(super) async fn remove(call: &Call<'_>, request: Request) -> Result<(), Error> {
     let view = call.to_update(request.queue_url.as_deref()).await?;
     let label = required("Label", request.label)?;
     let (policy, mut statements) = read(&view);
@@ -88,7 +88,7 @@ fn read(view: &QueueView) -> (Map<String, Value>, Vec<Value>) {
 
 /// Stores a policy, or removes it if it has no statements.
 async fn write(
-    call: &mut Call<'_>,
+    call: &Call<'_>,
     view: &QueueView,
     mut policy: Map<String, Value>,
     statements: Vec<Value>,

@@ -35,7 +35,7 @@ pub(super) struct Found {
     attributes: Attributes,
 }
 
-pub(super) async fn get(call: &mut Call<'_>, request: Request) -> Result<Found, Error> {
+pub(super) async fn get(call: &Call<'_>, request: Request) -> Result<Found, Error> {
     let (name, view) = call.to_read(request.queue_url.as_deref()).await?;
     let wanted = request.attribute_names.unwrap_or_default();
     let is_known = |name: &str| {
@@ -66,7 +66,7 @@ pub(super) async fn get(call: &mut Call<'_>, request: Request) -> Result<Found, 
 
 /// Returns a group's numbers of visible, hidden and delayed messages. A group that does not exist
 /// yet counts all stored messages, since it would receive them.
-pub(super) async fn counts(call: &mut Call<'_>, name: &QueueName) -> Result<[u64; 3], Error> {
+pub(super) async fn counts(call: &Call<'_>, name: &QueueName) -> Result<[u64; 3], Error> {
     let info =
         call.session.ask(op::QueueInfo, &wire::QueueName { name: name.queue.clone() }).await?;
     let (unsettled, hidden) = match info.groups.iter().find(|group| group.name == name.group()) {
@@ -76,14 +76,14 @@ pub(super) async fn counts(call: &mut Call<'_>, name: &QueueName) -> Result<[u64
     Ok([unsettled.saturating_sub(hidden), hidden, info.delayed])
 }
 
-pub(super) async fn set(call: &mut Call<'_>, request: Request) -> Result<(), Error> {
+pub(super) async fn set(call: &Call<'_>, request: Request) -> Result<(), Error> {
     let view = call.to_update(request.queue_url.as_deref()).await?;
     update(call, &view, request.attributes.ok_or_else(|| missing("Attributes"))?.into_texts()).await
 }
 
 /// Validates attributes and applies them atomically.
 pub(super) async fn update(
-    call: &mut Call<'_>,
+    call: &Call<'_>,
     view: &QueueView,
     attributes: Attributes,
 ) -> Result<(), Error> {

@@ -31,7 +31,7 @@ pub(super) struct Url {
 
 /// Creates a queue. An existing queue is left unchanged, and its name need not follow the SQS
 /// naming rules. `orders~billing` creates a group of an existing queue.
-pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url, Error> {
+pub(super) async fn create(call: &Call<'_>, request: Request) -> Result<Url, Error> {
     let text = required("QueueName", request.queue_name)?;
     let name = QueueName::parse(&text).ok_or_else(|| invalid("QueueName", &text, NAME_RULE))?;
     call.session.demand(Opcode::QueueCreate, Right::Manage, &name.queue)?;
@@ -95,7 +95,7 @@ pub(super) async fn create(call: &mut Call<'_>, request: Request) -> Result<Url,
     }
 }
 
-pub(super) async fn url(call: &mut Call<'_>, request: Request) -> Result<Url, Error> {
+pub(super) async fn url(call: &Call<'_>, request: Request) -> Result<Url, Error> {
     let text = required("QueueName", request.queue_name)?;
     let name = QueueName::parse(&text).ok_or_else(|| does_not_exist(&text))?;
     call.session.demand_any(Opcode::QueueInfo, &name.queue)?;
@@ -104,7 +104,7 @@ pub(super) async fn url(call: &mut Call<'_>, request: Request) -> Result<Url, Er
 }
 
 /// Purges a queue. Given a group's URL, only that group skips its messages.
-pub(super) async fn purge(call: &mut Call<'_>, request: OfQueue) -> Result<(), Error> {
+pub(super) async fn purge(call: &Call<'_>, request: OfQueue) -> Result<(), Error> {
     let end = wire::StartAt { at: Some(wire::start_at::At::End(true)) };
     let purged = match call.name(request.queue_url.as_deref())? {
         QueueName { queue, group: None } => {
@@ -121,7 +121,7 @@ pub(super) async fn purge(call: &mut Call<'_>, request: OfQueue) -> Result<(), E
 }
 
 /// Deletes a queue. Given a group's URL, it deletes only that group.
-pub(super) async fn delete(call: &mut Call<'_>, request: OfQueue) -> Result<(), Error> {
+pub(super) async fn delete(call: &Call<'_>, request: OfQueue) -> Result<(), Error> {
     match call.name(request.queue_url.as_deref())? {
         QueueName { queue, group: None } => {
             call.session.ask(op::QueueDelete, &wire::QueueName { name: queue.clone() }).await?;

@@ -73,7 +73,7 @@ struct Wanted {
     own: Vec<String>,
 }
 
-pub(super) async fn receive(call: &mut Call<'_>, request: Request) -> Result<Messages, Error> {
+pub(super) async fn receive(call: &Call<'_>, request: Request) -> Result<Messages, Error> {
     let name = call.name(request.queue_url.as_deref())?;
     call.session.demand_consume(Opcode::Fetch, &name.queue)?;
     let view = call.existing(&name.queue).await?;
@@ -136,7 +136,7 @@ pub(super) async fn receive(call: &mut Call<'_>, request: Request) -> Result<Mes
 }
 
 /// Waits for messages. Returns early if the client disconnects or the broker shuts down.
-async fn wait(call: &mut Call<'_>, receive: Receive) -> Result<Vec<Received>, Error> {
+async fn wait(call: &Call<'_>, receive: Receive) -> Result<Vec<Received>, Error> {
     if receive.wait_ms == 0 {
         return Ok(call.session.receive(receive).await?);
     }
@@ -151,7 +151,7 @@ async fn wait(call: &mut Call<'_>, receive: Receive) -> Result<Vec<Received>, Er
 /// Restarts the visibility timeout of an earlier receive. Returns whether all of its messages were
 /// still hidden.
 async fn hide_again(
-    call: &mut Call<'_>,
+    call: &Call<'_>,
     name: &QueueName,
     earlier: &Attempt,
     for_ms: u64,
@@ -171,7 +171,7 @@ async fn hide_again(
 }
 
 async fn message(
-    call: &mut Call<'_>,
+    call: &Call<'_>,
     name: &QueueName,
     wanted: &Wanted,
     mut received: Received,
@@ -213,7 +213,7 @@ async fn message(
 
 /// Returns a payload as JSON if it has a contract, and otherwise unchanged. Returns `None` if SQS
 /// cannot carry it as text.
-async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) -> Option<String> {
+async fn text_of_payload(call: &Call<'_>, queue: &str, received: &Received) -> Option<String> {
     let message = &received.message;
     let plain = || {
         std::str::from_utf8(&message.payload).ok().filter(|text| is_text(text)).map(str::to_owned)
@@ -223,7 +223,7 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
     }
 
     let typed = StoredTypes::default()
-        .of_message(&call.endpoint.contracts, &mut call.session, queue, message)
+        .of_message(&call.endpoint.contracts, &call.session, queue, message)
         .await;
     let descriptor = typed.and_then(|typed| typed.descriptor);
     let Some(json) = descriptor.and_then(|it| json::encode(&it, &message.payload).ok()) else {

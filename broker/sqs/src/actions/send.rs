@@ -75,14 +75,14 @@ pub(super) struct Sent {
     sequence_number: Option<String>,
 }
 
-pub(super) async fn one(call: &mut Call<'_>, message: NewMessage) -> Result<Sent, Error> {
+pub(super) async fn one(call: &Call<'_>, message: NewMessage) -> Result<Sent, Error> {
     let name = call.name(message.queue_url.as_deref())?;
     call.session.demand(Opcode::Publish, Right::Publish, &name.queue)?;
     let view = call.existing(&name.queue).await?;
     batch::only(publish(call, name, Settings(&view), vec![message]).await?)
 }
 
-pub(super) async fn batch(call: &mut Call<'_>, request: Batch) -> Result<Outcome<Sent>, Error> {
+pub(super) async fn batch(call: &Call<'_>, request: Batch) -> Result<Outcome<Sent>, Error> {
     let name = call.name(request.queue_url.as_deref())?;
     call.session.demand(Opcode::Publish, Right::Publish, &name.queue)?;
     let view = call.existing(&name.queue).await?;
@@ -107,13 +107,12 @@ pub(super) async fn batch(call: &mut Call<'_>, request: Batch) -> Result<Outcome
 
 /// Publishes the valid messages. Returns a result for each message.
 async fn publish(
-    call: &mut Call<'_>,
+    call: &Call<'_>,
     name: QueueName,
     settings: Settings<'_>,
     messages: Vec<NewMessage>,
 ) -> Result<Vec<Result<Sent, Error>>, Error> {
-    let typed =
-        call.endpoint.contracts.active(&mut call.session, Opcode::Publish, &name.queue).await?;
+    let typed = call.endpoint.contracts.active(&call.session, Opcode::Publish, &name.queue).await?;
     let target = Target { call, name: &name, settings, typed: typed.as_ref() };
     let mut items = Vec::with_capacity(messages.len());
     let mut results = Vec::with_capacity(messages.len());

@@ -45,31 +45,31 @@ enum Action {
     ChangeVisibility(Kind),
 }
 
-pub(super) async fn delete(call: &mut Call<'_>, entry: Entry) -> Result<(), Error> {
+pub(super) async fn delete(call: &Call<'_>, entry: Entry) -> Result<(), Error> {
     one(call, Action::Delete, entry).await
 }
 
-pub(super) async fn delete_batch(call: &mut Call<'_>, batch: Batch) -> Result<Outcome<()>, Error> {
+pub(super) async fn delete_batch(call: &Call<'_>, batch: Batch) -> Result<Outcome<()>, Error> {
     several(call, Action::Delete, batch).await
 }
 
-pub(super) async fn change_visibility(call: &mut Call<'_>, entry: Entry) -> Result<(), Error> {
+pub(super) async fn change_visibility(call: &Call<'_>, entry: Entry) -> Result<(), Error> {
     one(call, Action::ChangeVisibility(Kind::InvalidParameterValue), entry).await
 }
 
 pub(super) async fn change_visibility_batch(
-    call: &mut Call<'_>,
+    call: &Call<'_>,
     batch: Batch,
 ) -> Result<Outcome<()>, Error> {
     several(call, Action::ChangeVisibility(Kind::ReceiptHandleIsInvalid), batch).await
 }
 
-async fn one(call: &mut Call<'_>, action: Action, entry: Entry) -> Result<(), Error> {
+async fn one(call: &Call<'_>, action: Action, entry: Entry) -> Result<(), Error> {
     let name = queue(call, action, entry.queue_url.as_deref()).await?;
     batch::only(redeem(call, name, action, &[entry]).await?)
 }
 
-async fn several(call: &mut Call<'_>, action: Action, batch: Batch) -> Result<Outcome<()>, Error> {
+async fn several(call: &Call<'_>, action: Action, batch: Batch) -> Result<Outcome<()>, Error> {
     let name = queue(call, action, batch.queue_url.as_deref()).await?;
     let entries = batch.entries.unwrap_or_default();
     let ids = batch::ids(entries.iter().map(|entry| &entry.id))?;
@@ -92,7 +92,7 @@ async fn queue(
 
 /// Sends the receipts of the valid entries to the broker. Returns a result for each entry.
 async fn redeem(
-    call: &mut Call<'_>,
+    call: &Call<'_>,
     name: QueueName,
     action: Action,
     entries: &[Entry],

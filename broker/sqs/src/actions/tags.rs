@@ -33,7 +33,7 @@ pub(super) struct Found {
     tags: Tags,
 }
 
-pub(super) async fn add(call: &mut Call<'_>, request: Request) -> Result<(), Error> {
+pub(super) async fn add(call: &Call<'_>, request: Request) -> Result<(), Error> {
     let view = call.to_update(request.queue_url.as_deref()).await?;
     let tags = request
         .tags
@@ -48,7 +48,7 @@ pub(super) async fn add(call: &mut Call<'_>, request: Request) -> Result<(), Err
     Ok(call.session.update_queue(change).await?)
 }
 
-pub(super) async fn remove(call: &mut Call<'_>, request: Request) -> Result<(), Error> {
+pub(super) async fn remove(call: &Call<'_>, request: Request) -> Result<(), Error> {
     let view = call.to_update(request.queue_url.as_deref()).await?;
     let keys =
         request.tag_keys.filter(|keys| !keys.is_empty()).ok_or_else(|| missing("TagKeys"))?;
@@ -63,7 +63,7 @@ pub(super) async fn remove(call: &mut Call<'_>, request: Request) -> Result<(), 
         .await?)
 }
 
-pub(super) async fn list(call: &mut Call<'_>, request: OfQueue) -> Result<Found, Error> {
+pub(super) async fn list(call: &Call<'_>, request: OfQueue) -> Result<Found, Error> {
     let (_, view) = call.to_read(request.queue_url.as_deref()).await?;
     Ok(Found { tags: tags_of(&view) })
 }
