@@ -72,20 +72,17 @@ fn the_code_and_locks_of_the_examples_are_current() {
         folder("php"),
         folder("python-fastapi"),
         folder("ruby"),
-        folder("spring-boot"),
         orders_fixture("go"),
         orders_fixture("typescript"),
     ] {
         check_lock(&broker_with_contract(), &example);
     }
 
-    check_lock(
-        &Broker::start(&[
-            "--apply",
-            folder("shop").join("qwerq.toml").to_str().expect("a path in UTF-8"),
-        ]),
-        &folder("shop"),
-    );
+    for example in [folder("shop"), folder("spring-boot")] {
+        let config = example.join("qwerq.toml");
+        let broker = Broker::start(&["--apply", config.to_str().expect("a path in UTF-8")]);
+        check_lock(&broker, &example);
+    }
 }
 
 #[test]
