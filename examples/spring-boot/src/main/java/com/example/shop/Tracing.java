@@ -6,26 +6,12 @@ import io.opentelemetry.api.trace.SpanKind;
 import io.opentelemetry.api.trace.StatusCode;
 import io.opentelemetry.api.trace.propagation.W3CTraceContextPropagator;
 import io.opentelemetry.context.Context;
-import io.opentelemetry.context.propagation.TextMapGetter;
 import java.util.Map;
 import qwerq.Handler;
 import qwerq.SnoozeException;
 
 /** Continues a publisher's trace, which the header {@code traceparent} of its message names. */
 final class Tracing {
-  private static final TextMapGetter<Map<String, String>> HEADERS =
-      new TextMapGetter<>() {
-        @Override
-        public Iterable<String> keys(Map<String, String> headers) {
-          return headers.keySet();
-        }
-
-        @Override
-        public String get(Map<String, String> headers, String name) {
-          return headers.get(name);
-        }
-      };
-
   private Tracing() {}
 
   /** Runs each job of a handler in the span {@code process QUEUE}. */
@@ -36,7 +22,7 @@ final class Tracing {
           GlobalOpenTelemetry.getTracer("billing")
               .spanBuilder("process " + queue)
               .setSpanKind(SpanKind.CONSUMER)
-              .setParent(propagator.extract(Context.root(), job.headers(), HEADERS))
+              .setParent(propagator.extract(Context.root(), job.headers(), Map::get))
               .startSpan();
       try (var _ = span.makeCurrent()) {
         handler.handle(job);
