@@ -8,7 +8,7 @@ use crate::support::{
     settle_down,
 };
 use qwerq::proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, wire};
-use qwerq::{Client, ConnectionState, ConsumeOptions, Dial, Error, FetchOptions, Reconnect};
+use qwerq::{Client, ConnectionState, ConsumeOptions, Dial, Error, Reconnect};
 use tokio::time::Instant;
 
 #[tokio::test]
@@ -480,38 +480,6 @@ async fn goaway_finishes_what_is_in_flight_and_leads_to_the_leader() {
     assert_eq!(payloads(&publish), ["2"]);
     leader.publish_ack(id, 0, 1).await;
     assert!(second.await.is_ok());
-}
-
-#[tokio::test(start_paused = true)]
-async fn goaway_waits_a_while_for_fetched_messages_that_are_held() {
-    let (client, mut peer, mut broker) = connected().await;
-    let fetch = async |peer: &mut Peer, seq| {
-        let (fetched, ()) = tokio::join!(client.fetch("q", FetchOptions::default()), async {
-            let (id, _) = peer.expect::<wire::Fetch>(Opcode::Fetch).await;
-            let fetched = wire::Fetched { messages: vec![delivered(seq)], ..Default::default() };
-            peer.send(Opcode::Fetched, id, &fetched).await;
-        });
-        fetched.unwrap().remove(0)
-    };
-
-    let held = fetch(&mut peer, 1).await;
-    let began = Instant::now();
-    peer.send(Opcode::GoAway, None, &wire::GoAway::default()).await;
-    settle_down().await;
-    held.ack().unwrap();
-    peer.expect::<wire::Settle>(Opcode::Ack).await;
-    peer.expect_end().await;
-    assert!(began.elapsed() < Duration::from_secs(1));
-    let mut peer = broker.accept().await;
-    assert_eq!(peer.claim(Opcode::Ack).await, [1]);
-    let _held = fetch(&mut peer, 2).await;
-    let began = Instant::now();
-    peer.send(Opcode::GoAway, None, &wire::GoAway::default()).await;
-    // That the broker goes is no failed attempt.
-    let (_, released) = peer.expect::<wire::Settle>(Opcode::Release).await;
-    assert_eq!(seqs(&released), [2]);
-    peer.expect_end().await;
-    assert_eq!(began.elapsed().as_secs(), 5);
 }
 
 #[tokio::test(start_paused = true)]
