@@ -11,6 +11,7 @@ mod delivery;
 mod docs;
 mod durability;
 mod r#gen;
+mod grpc;
 mod http;
 mod sqs;
 
