@@ -146,7 +146,9 @@ fn a_token_that_may_only_look_gets_the_same_verdicts() {
         ("lane_by = 'nothing'", TOTAL, 1),
     ] {
         let project = orders(keys, fields);
-        let [limited, full] = [&look, ADMIN].map(|token| run(token, &project, "apply --check"));
+        let [limited, mut full] = [&look, ADMIN].map(|token| run(token, &project, "apply --check"));
+        // Only an admin sees the names of tokens.
+        full.stdout = stdout(&full).replace(" with the token admin", "").into_bytes();
         assert_eq!(limited.status.code(), Some(code), "{fields}: {limited:?}");
         assert_eq!(limited, full);
     }

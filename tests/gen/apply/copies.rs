@@ -55,7 +55,7 @@ fn a_reader_of_a_copy_fails_the_check_unless_the_token_cannot_see_it() {
     run(&broker, ADMIN, "int64 total = 2; string note = 3;", "apply --check", 0);
     contains_all(
         &run(&broker, ADMIN, removed, "apply --check", 1),
-        &["[field-removed]", "client: `billing` consumes acme (", "--force orders"],
+        &["[field-removed]", "`billing` consumes acme with the token admin (", "--force orders"],
     );
     contains_all(&run(&broker, ADMIN, removed, "apply --check --json", 1), &[r#""queue":"acme""#]);
 

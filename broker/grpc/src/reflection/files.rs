@@ -136,7 +136,9 @@ impl Mover<'_> {
     /// Drops the declarations of options, because each copy would claim the same numbers.
     fn extensions(&self, extensions: &mut Vec<FieldDescriptorProto>) {
         extensions.retain(|it| !self.is_well_known(it.extendee().trim_start_matches('.')));
-        extensions.iter_mut().for_each(|field| self.field(field));
+        for field in extensions {
+            self.field(field);
+        }
     }
 
     fn field(&self, field: &mut FieldDescriptorProto) {
