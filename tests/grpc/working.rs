@@ -29,7 +29,7 @@ fn a_job_is_retried_snoozed_and_rejected() {
         attempts.push(delivery_of(&job).attempt);
         let retry = Failure { delay_ms: Some(0), snooze, ..failure(&job) };
         assert!(client.settle("Retry", &retry).is_empty());
-        assert_eq!(client.settle("Retry", &retry), [retry.lease.clone()]);
+        assert_eq!(client.settle("Retry", &retry), [retry.lease.as_str()]);
         assert_eq!(client.settle("Renew", &lease_of(&job)), [retry.lease]);
     }
 
