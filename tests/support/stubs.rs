@@ -31,7 +31,7 @@ impl Protoc {
         protoc
     }
 
-    /// Returns a command that finds its files in a descriptor set.
+    /// Returns a protoc command that reads its input from a descriptor set, not from .proto files.
     pub fn reading(&self, descriptor_set: &Path) -> Command {
         let mut protoc = Command::new(&self.0);
         protoc.arg("--descriptor_set_in").arg(descriptor_set);

@@ -79,8 +79,9 @@ pub(super) fn closure(mut unvisited: Vec<FileDescriptor>) -> Vec<FileDescriptor>
     files
 }
 
-/// Moves a contract's files and types into another package. The well-known ones stay, because their
-/// names select their JSON form.
+/// Moves a contract's files and types into a package of their own, because two queues may define
+/// different types of one name. Types such as `google.protobuf.Timestamp` keep their names, by which
+/// tools choose their JSON form.
 struct Mover<'a> {
     pool: &'a DescriptorPool,
     package: String,
@@ -95,7 +96,7 @@ impl Mover<'_> {
         }
     }
 
-    /// Returns the new name of a type, with a leading dot.
+    /// Returns how a descriptor refers to a type after the move, such as `.PACKAGE.shop.Order`.
     fn name(&self, name: &str) -> String {
         let name = name.trim_start_matches('.');
         match self.is_well_known(name) {

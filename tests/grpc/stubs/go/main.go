@@ -1,5 +1,5 @@
-// The driver command runs each line of its input on the stubs of grpc-go. slow/stubs.rs defines
-// the lines.
+// This program reads one request per line from stdin, and sends it to the broker with grpc-go.
+// tests/grpc/slow/stubs.rs writes the requests, and checks the answers.
 package main
 
 import (

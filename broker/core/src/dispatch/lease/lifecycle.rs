@@ -197,7 +197,7 @@ impl Dispatch {
         id.epoch == self.leases.ids.epoch && self.lease(id).is_some()
     }
 
-    /// Looks up a lease, and verifies its secret.
+    /// Looks up a lease. An id with the right number but another secret is stale or guessed.
     fn lease(&self, id: LeaseId) -> Option<&Lease> {
         self.leases.get(self.leases.number_of(id)?).filter(|lease| lease.secret == id.secret)
     }
