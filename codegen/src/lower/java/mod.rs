@@ -1,6 +1,7 @@
 //! Java: the files of a proto output in `proto/`, and a typed `Queues` class and the library in
 //! `java/`. The user's build runs protoc.
 
+mod features;
 mod names;
 
 use std::path::Path;

@@ -3,6 +3,7 @@
 use heck::ToLowerCamelCase;
 use prost_types::DescriptorProto;
 
+use super::features::nests_in_file_class;
 use crate::descriptor::qualified;
 use crate::ir::whole::WholeFile;
 use crate::lower::proto::tree::Tree;
@@ -64,17 +65,23 @@ pub(super) fn class(tree: &Tree, full_name: &str) -> String {
 
     // The options are untrusted input, which must not become code. protoc reports a bad name.
     let is_safe = |letter: &char| letter.is_alphanumeric() || "._$".contains(*letter);
-    let scope = if options.java_multiple_files() || tree.is_since_2024(file) {
-        package.to_owned()
+    let is_since_2024 = tree.is_since_2024(file);
+    let is_nested = match is_since_2024 {
+        true => nests_in_file_class(tree.encoded(file), inside),
+        false => !options.java_multiple_files(),
+    };
+    let scope = if is_nested {
+        let outer = options.java_outer_classname.clone();
+        qualified(package, &outer.unwrap_or_else(|| default_outer(file, is_since_2024)))
     } else {
-        qualified(package, &options.java_outer_classname.clone().unwrap_or_else(|| outer(file)))
+        package.to_owned()
     };
     qualified(&scope, inside).chars().filter(is_safe).collect()
 }
 
-/// Returns the class that holds a file's types by default: its name in camel case, with a suffix if
-/// a declaration has that name.
-fn outer(file: &WholeFile) -> String {
+/// Returns the class that holds a file's types by default: its name in camel case, with `Proto`
+/// since edition 2024, and before that with `OuterClass` if a declaration has that name.
+fn default_outer(file: &WholeFile, is_since_2024: bool) -> String {
     let file = &file.proto;
     let base = file.name().rsplit('/').next().unwrap_or_default();
     let mut name = String::new();
@@ -86,6 +93,9 @@ fn outer(file: &WholeFile) -> String {
         starts_word = !letter.is_ascii_alphabetic();
     }
 
+    if is_since_2024 {
+        return format!("{name}Proto");
+    }
     let is_taken = file.message_type.iter().any(|message| declares(message, &name))
         || file.enum_type.iter().any(|it| it.name() == name)
         || file.service.iter().any(|it| it.name() == name);

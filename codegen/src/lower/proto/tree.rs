@@ -80,9 +80,14 @@ impl Tree {
         Some(&self.files[self.defined_in.get(full_name)?].0)
     }
 
+    /// Returns the encoded descriptor of a file of the tree.
+    pub(crate) fn encoded(&self, file: &WholeFile) -> Bytes {
+        self.files[file.proto.name()].1.clone()
+    }
+
     /// Whether a file of the tree is in edition 2024 or a later one.
     pub(crate) fn is_since_2024(&self, file: &WholeFile) -> bool {
-        let features = || FileFeatures::read(self.files[file.proto.name()].1.clone());
+        let features = || FileFeatures::read(self.encoded(file));
         file.edition
             && features()
                 .is_ok_and(|it| Syntax::of("editions", it.edition) != Some(Syntax::Edition2023))

@@ -41,6 +41,11 @@ const LEGACY: &str = "syntax = 'proto2'; package old; enum Closed { ONE = 1; }
     message Old { required Closed closed = 1; optional string s = 2 [default = 'a\"b'];
       optional group Part = 3 { optional int32 x = 4; optional int32 y = 5; } }";
 
+/// In this edition, each message decides whether its Java class is nested. Only Java is tested.
+const EDITION_2024: &str = "edition = '2024'; package modern;
+    import option 'google/protobuf/java_features.proto';
+    message Flat {} message Nested { option features.(pb.java).nest_in_file_class = YES; }";
+
 /// Generates the Java output of a project with all those queues and contracts into `out`.
 fn generate(out: &Path, has_legacy: bool) {
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -56,8 +61,8 @@ fn generate(out: &Path, has_legacy: bool) {
     settings.groups.insert("orders".to_owned(), groups.into());
     let mut files = CONTRACTS.to_vec();
     if has_legacy {
-        files.push(("old.proto", LEGACY));
-        queues.push(("old", "old.Old"));
+        files.extend([("old.proto", LEGACY), ("modern_file.proto", EDITION_2024)]);
+        queues.extend([("old", "old.Old"), ("flat", "modern.Flat"), ("nested", "modern.Nested")]);
         settings
             .subset
             .insert("old".to_owned(), ["closed", "s", "part.x"].map(str::to_owned).into());
