@@ -8,6 +8,10 @@ use http::Uri;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
 
+/// The receive window of a connection, as large as that of gRPC's own clients. With the default,
+/// `h2` takes the small replies of 200 calls at once for an attack, and disconnects.
+const WINDOW_BYTES: u32 = 1 << 20;
+
 /// A unary call.
 #[derive(Clone)]
 pub(crate) struct Call {
@@ -38,8 +42,9 @@ impl GrpcClient {
         let sender = runtime.block_on(async {
             let socket = TcpStream::connect(address).await?;
             socket.set_nodelay(true)?;
-            let (sender, connection) =
-                h2::client::handshake(socket).await.map_err(io::Error::other)?;
+            let mut settings = h2::client::Builder::new();
+            settings.initial_connection_window_size(WINDOW_BYTES);
+            let (sender, connection) = settings.handshake(socket).await.map_err(io::Error::other)?;
             tokio::spawn(connection);
             io::Result::Ok(sender)
         })?;
