@@ -15,7 +15,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::brokers::{Broker, Receipt};
 
-const WARM_UP: Duration = Duration::from_millis(500);
+pub const WARM_UP: Duration = Duration::from_millis(500);
 
 /// The minimum duration of a latency load. In a shorter one, a single pause decides the p99.
 pub const LATENCY_DURATION_MIN: Duration = Duration::from_secs(10);
@@ -181,6 +181,17 @@ pub async fn run_all<B: Broker>(
 }
 
 impl Load {
+    /// Returns a load that publishes with `window` messages of 256 B in flight.
+    pub fn publishing(window: u32) -> Load {
+        Load { name: "publish", kind: Kind::Publish, window, payload_bytes: 256 }
+    }
+
+    /// Returns the messages a second with the batch size that suits the broker best.
+    pub async fn best_rate<B: Broker>(&self, port: u16, duration: Duration) -> Result<f64> {
+        let batches = self.best_batches::<B>(port).await?;
+        Ok(self.run_in_time::<B>(port, batches, duration).await?.0.values()[0])
+    }
+
     /// Few large batches need few syncs, and many small ones keep client and server busy together.
     /// Which is better depends on the broker and on the disk, so each broker gets what it does best
     /// with.

@@ -2,8 +2,8 @@
 //! on Linux.
 //!
 //! [`load`] measures and knows no broker. [`brokers`] says how each is installed, started and used.
-//! [`jobs`] compares libraries for jobs, [`calls`] request/reply, and [`compilers`] `gen` with buf.
-//! [`report`] writes the figures down.
+//! [`jobs`] compares libraries for jobs, [`calls`] request/reply, [`clusters`] three nodes, and
+//! [`compilers`] `gen` with buf. [`report`] writes the figures down.
 
 mod brokers;
 mod calls;
@@ -11,6 +11,7 @@ mod calls;
 #[expect(unreachable_pub, reason = "the file is also a module of the test support crate")]
 mod cargo;
 mod chart;
+mod clusters;
 mod compilers;
 mod jobs;
 mod load;
@@ -51,6 +52,9 @@ struct Args {
     /// are among them, and calls if qwer-q and nats are
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<Peer>,
+    /// Measure only clusters of three nodes, and renew only their table
+    #[arg(long, conflicts_with = "only")]
+    clusters: bool,
 }
 
 fn duration(text: &str) -> Result<Duration> {
@@ -84,6 +88,20 @@ async fn compare(args: &Args) -> Result<()> {
         cores: Cores::available()?,
         duration: args.duration,
     };
+    let page = root().join("docs/operations/performance.md");
+    // Clusters use all cores, so they run before a load pins this thread to one.
+    if args.only.is_empty() {
+        let servers = setup.home.join("servers");
+        let qwer_q = Peer::QwerQ.install(&servers, args.binary.as_deref()).await?;
+        let nats = Peer::Nats.install(&servers, None).await.context("cannot install NATS")?;
+        let table = clusters::compare(&qwer_q, &nats, &setup, args.rounds.get()).await?;
+        println!("{table}");
+        report::renew(&page, report::CLUSTERS, &table)?;
+        if args.clusters {
+            return Ok(());
+        }
+    }
+
     let mut columns = Vec::new();
     for peer in
         Peer::ALL.into_iter().filter(|peer| args.only.is_empty() || args.only.contains(peer))
@@ -140,7 +158,6 @@ async fn compare(args: &Args) -> Result<()> {
     println!("{section}\n{calls}");
     if let Some(compilers) = compilers {
         println!("{compilers}");
-        let page = root().join("docs/operations/performance.md");
         report::renew(&page, report::BROKERS, &section)?;
         report::renew(&page, report::CALLS, &calls)?;
         report::renew(&page, report::COMPILERS, &compilers)?;

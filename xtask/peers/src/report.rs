@@ -15,6 +15,8 @@ pub const BROKERS: &str = "<!-- written by cargo xtask peers -->\n";
 pub const COMPILERS: &str = "<!-- compilers, written by cargo xtask peers -->\n";
 /// The line above the table of the calls.
 pub const CALLS: &str = "<!-- calls, written by cargo xtask peers -->\n";
+/// The line above the table of the clusters.
+pub const CLUSTERS: &str = "<!-- clusters, written by cargo xtask peers -->\n";
 const END: &str = "<!-- end of what cargo xtask peers writes -->\n";
 
 /// What was measured of one broker.

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::brokers::Broker;
 use crate::machine::{Cores, pin};
 
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+pub const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A broker on a temporary folder. Dropping it kills its processes and removes the folder.
 pub struct Server {
@@ -27,15 +27,9 @@ impl Server {
     /// Starts `program` on the server's core, waits until it is ready, and leaves this thread on
     /// the client's core.
     pub async fn start<B: Broker>(program: &Path, parent: &Path, cores: Cores) -> Result<Server> {
-        let folder = tempfile::Builder::new().prefix("data-").tempdir_in(parent)?;
         let ports = free_ports()?;
-        let log = File::create(folder.path().join("output"))?;
-        let mut command = B::server(program, folder.path(), ports)?;
-        command.process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         pin(cores.server)?;
-        let child =
-            command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
-        let mut server = Server { port: ports[0], child, folder };
+        let mut server = Server::spawn(parent, ports[0], |folder| B::server(program, folder, ports))?;
         pin(cores.client)?;
         let started = Instant::now();
         while !server.output().contains(B::READY) {
@@ -50,7 +44,24 @@ impl Server {
         Ok(server)
     }
 
-    fn output(&self) -> String {
+    /// Starts the command for a new folder in `parent`, on the cores of this thread.
+    pub fn spawn(
+        parent: &Path,
+        port: u16,
+        command: impl FnOnce(&Path) -> Result<Command>,
+    ) -> Result<Server> {
+        let folder = tempfile::Builder::new().prefix("data-").tempdir_in(parent)?;
+        let log = File::create(folder.path().join("output"))?;
+        let mut command = command(folder.path())?;
+        command.process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let child = command
+            .spawn()
+            .with_context(|| format!("cannot start {}", command.get_program().display()))?;
+        Ok(Server { port, child, folder })
+    }
+
+    /// Returns what the server has printed.
+    pub fn output(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.folder.path().join("output")).unwrap_or_default())
             .into_owned()
     }
@@ -71,11 +82,16 @@ pub fn isolated(program: impl AsRef<Path>, folder: &Path) -> Command {
     command
 }
 
-/// Three different ports that are free at this moment.
-fn free_ports() -> Result<[u16; 3]> {
-    let bind = || TcpListener::bind("127.0.0.1:0");
-    let [a, b, c] = [bind()?, bind()?, bind()?];
-    Ok([a.local_addr()?.port(), b.local_addr()?.port(), c.local_addr()?.port()])
+/// Returns different ports that are free at this moment.
+pub fn free_ports<const N: usize>() -> Result<[u16; N]> {
+    let mut listeners = Vec::new();
+    let mut ports = [0; N];
+    for port in &mut ports {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        *port = listener.local_addr()?.port();
+        listeners.push(listener);
+    }
+    Ok(ports)
 }
 
 /// Runs `command`, shows its stderr, and returns its stdout.

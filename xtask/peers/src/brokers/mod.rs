@@ -1,7 +1,7 @@
 //! The brokers, one file each: how its server is set up, and how its client library is used.
 
 mod install;
-mod nats;
+pub mod nats;
 pub mod qwer_q;
 mod rabbitmq;
 pub mod redis;
@@ -67,6 +67,22 @@ pub trait Broker: Sized {
     async fn close(self) -> Result<()> {
         Ok(())
     }
+}
+
+/// A broker that can replicate a queue to three nodes.
+pub trait Replicated: Broker {
+    /// Returns node `index` of a cluster whose nodes reach each other on `node_ports`. It has clients
+    /// on `port`. The first node leads.
+    fn node(
+        program: &Path,
+        folder: &Path,
+        port: u16,
+        index: usize,
+        node_ports: &[u16],
+    ) -> Result<Command>;
+
+    /// Fails until the first node, on `port`, can replicate to both others.
+    async fn check_formed(port: u16) -> Result<()>;
 }
 
 /// What is the same for all brokers.

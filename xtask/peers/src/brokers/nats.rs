@@ -19,7 +19,7 @@ use async_nats::{Client, HeaderMap};
 use bytes::Bytes;
 use futures_util::StreamExt;
 
-use super::{Broker, GROUP, PREFETCH, QUEUE, Receipt};
+use super::{Broker, GROUP, PREFETCH, QUEUE, Receipt, Replicated};
 use crate::server::isolated;
 
 pub struct Nats {
@@ -54,13 +54,18 @@ impl Broker for Nats {
     }
 
     async fn create_queue(&self) -> Result<()> {
+        let is_replicated = self.client.server_info().cluster.is_some();
         let config = Config {
             name: QUEUE.into(),
+            num_replicas: if is_replicated { 3 } else { 1 },
             storage: StorageType::File,
             allow_atomic_publish: true,
             ..Config::default()
         };
         self.jetstream.create_stream(config).await?;
+        if is_replicated {
+            self.lead_here().await?;
+        }
         Ok(())
     }
 
@@ -107,7 +112,50 @@ impl Broker for Nats {
     }
 }
 
+impl Replicated for Nats {
+    fn node(
+        program: &Path,
+        folder: &Path,
+        port: u16,
+        index: usize,
+        node_ports: &[u16],
+    ) -> Result<Command> {
+        let routes: Vec<_> =
+            node_ports.iter().map(|port| format!("nats://127.0.0.1:{port}")).collect();
+        let mut node = Nats::server(program, folder, [port, 0, 0])?;
+        node.args(["--server_name", &format!("node-{index}"), "--cluster_name", "peers"]);
+        node.args(["--cluster", &routes[index], "--routes", &routes.join(",")]);
+        Ok(node)
+    }
+
+    async fn check_formed(port: u16) -> Result<()> {
+        let mut broker = Nats::connect(port).await?;
+        broker.jetstream.set_timeout(Duration::from_secs(2));
+        broker.create_queue().await?;
+        broker.delete_queue().await
+    }
+}
+
 impl Nats {
+    /// Makes the connected server the stream's leader, which saves each publish a hop.
+    async fn lead_here(&self) -> Result<()> {
+        let own = self.client.server_info().server_name;
+        loop {
+            let stream = self.jetstream.get_stream(QUEUE).await?;
+            let cluster = stream.cached_info().cluster.as_ref();
+            match cluster.and_then(|cluster| cluster.leader.as_ref()) {
+                Some(leader) if *leader == own => return Ok(()),
+                Some(_) => {
+                    let subject = format!("$JS.API.STREAM.LEADER.STEPDOWN.{QUEUE}");
+                    let placement = format!(r#"{{"placement":{{"preferred":"{own}"}}}}"#);
+                    self.client.request(subject, placement.into()).await?;
+                }
+                None => {}
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
     /// Publishes one message for each set of headers. Several form an atomic batch.
     async fn publish_batch(&self, payload: &Bytes, mut batch: Vec<HeaderMap>) -> Result<Receipt> {
         if let [_, .., last] = &mut batch[..] {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use prost::Message as _;
 use qwerq::prost_types::field_descriptor_proto::{Label, Type};
@@ -12,7 +12,7 @@ use qwerq::prost_types::{
 };
 use qwerq::{Client, ConsumeOptions, Message, NewSchema, Publisher, QueueOptions, Reconnect};
 
-use super::{Broker, GROUP, PREFETCH, QUEUE, Receipt};
+use super::{Broker, GROUP, PREFETCH, QUEUE, Receipt, Replicated};
 use crate::server::isolated;
 
 pub struct QwerQ {
@@ -99,6 +99,34 @@ impl Broker for QwerQ {
 
     async fn close(self) -> Result<()> {
         Ok(self.client.close().await?)
+    }
+}
+
+impl Replicated for QwerQ {
+    fn node(
+        program: &Path,
+        folder: &Path,
+        port: u16,
+        index: usize,
+        node_ports: &[u16],
+    ) -> Result<Command> {
+        let address = |index: usize| format!("127.0.0.1:{}", node_ports[index]);
+        let mut node = QwerQ::server(program, folder, [port, 0, 0])?;
+        node.args(["--cluster-node-id", &(index + 1).to_string()]);
+        node.args(["--cluster-bind", &address(index)]);
+        if index == 0 {
+            let peers = format!("2={},3={}", address(1), address(2));
+            node.args(["--cluster-bootstrap", "--cluster-peers", &peers]);
+        }
+        Ok(node)
+    }
+
+    async fn check_formed(port: u16) -> Result<()> {
+        let broker = QwerQ::connect(port).await?;
+        let status = broker.client.cluster_status().await?;
+        let voters = status.members.iter().filter(|member| member.voter).count();
+        ensure!(voters == 3, "{voters} nodes vote");
+        broker.close().await
     }
 }
 
