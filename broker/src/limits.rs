@@ -347,6 +347,19 @@ pub(crate) const NODE_FRAME_BYTES_MAX: u32 = 64 << 20;
 /// Bytes of entries that one request to a follower carries, unless it is one entry.
 pub(crate) const REPLICATED_BYTES: usize = 2 << 20;
 
+/// A leader sends a follower no further request while this many bytes are unanswered.
+pub(crate) const UNANSWERED_BYTES_MAX: usize = 4 * REPLICATED_BYTES;
+
+/// The most requests of one connection that a follower works on at once.
+pub(crate) const APPENDS_MAX: usize = 256;
+
+/// The timeout for sending each part of an APPEND, and then for its answer. After it, the connection
+/// counts as lost.
+pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The longest backoff for an unreachable node.
+pub(crate) const NODE_BACKOFF_MAX: Duration = Duration::from_secs(1);
+
 /// Bytes of entries that stay in memory although they are applied, for followers that are a little
 /// behind.
 pub(crate) const LOG_CACHE_BYTES_MAX: usize = 24 << 20;

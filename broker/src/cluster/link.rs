@@ -25,7 +25,7 @@ use super::raft::moment::Moment;
 use super::raft::promise::Promise;
 use super::raft::record;
 use super::raft::transfer::LastNotice;
-use super::raft::types::{Raft, Turn};
+use super::raft::types::{RaftHandle, Turn};
 use super::time::ClusterTime;
 use crate::files::{DiskFiles, Files};
 use crate::limits::QUORUM_TIMEOUT;
@@ -37,6 +37,8 @@ use crate::session::{Fence, Outbox};
 pub(crate) struct NodeFlags {
     /// The term in which Raft reports this node as the leader, or 0.
     pub(crate) led: AtomicU64,
+    /// That term once a quorum has answered in it, or 0. Until then openraft drops proposals.
+    pub(crate) confirmed: AtomicU64,
     /// The term in which its shard serves, or 0.
     pub(crate) serving: AtomicU64,
     /// The index after the last entry that the shard has applied.
@@ -148,7 +150,7 @@ pub(crate) struct CommittedEntry {
 /// The link between a shard and its cluster. Dropping it stops Raft and closes the journal, and
 /// waits for both.
 pub(crate) struct Link<F: Files = DiskFiles> {
-    pub(crate) raft: openraft::Raft<Raft>,
+    pub(crate) raft: RaftHandle,
     pub(crate) log: Log<F>,
     pub(crate) queue: Arc<ApplyQueue>,
     pub(crate) lease: Arc<Lease>,
@@ -158,9 +160,6 @@ pub(crate) struct Link<F: Files = DiskFiles> {
     pub(crate) applied_state: AppliedState,
     /// The journal segment with the last applied turn, or 0 if there was none since startup.
     pub(crate) segment: u32,
-    /// Raft's answers to proposals. They are unused, but openraft logs a warning if their receivers
-    /// are dropped.
-    pub(crate) answers: Vec<oneshot::Receiver<openraft::raft::ClientWriteResult<Raft>>>,
     pub(crate) stop: Option<oneshot::Sender<()>>,
     pub(crate) thread: Option<JoinHandle<()>>,
 }
@@ -209,6 +208,11 @@ impl<F: Files> Link<F> {
     /// Whether the leader of `term` may serve right now.
     pub(crate) fn may_serve(&self, term: u64) -> bool {
         self.leads() == Some(term) && self.lease.holds(term, Moment::now())
+    }
+
+    /// Whether the leader of `term` may propose the entry that begins its leadership.
+    pub(crate) fn may_begin(&self, term: u64) -> bool {
+        self.may_serve(term) && self.flags.confirmed.load(Ordering::Acquire) == term
     }
 
     /// The fence of a connection that is served in `term`.
@@ -284,16 +288,10 @@ impl<F: Files> Link<F> {
     /// Proposes a turn. If it is committed, [`Link::take`] returns it.
     pub(crate) fn propose(&mut self, turn: Bytes) {
         self.queue.attend();
-        let proposed = pin!(self.raft.client_write_ff(Turn::new(turn)));
-        // This only queues the proposal. A stopped Raft shows as an interruption.
-        if let std::task::Poll::Ready(Ok(answer)) =
-            proposed.poll(&mut Context::from_waker(Waker::noop()))
-        {
-            self.answers.retain_mut(|answer| {
-                matches!(answer.try_recv(), Err(oneshot::error::TryRecvError::Empty))
-            });
-            self.answers.push(answer);
-        }
+        let proposed = pin!(self.raft.client_write_ff(Turn::new(turn), None));
+        // This only queues the proposal, and the queue holds far more than the shard and the peers
+        // have in flight. A stopped Raft shows as an interruption.
+        let _ = proposed.poll(&mut Context::from_waker(Waker::noop()));
     }
 
     /// Takes the next committed entry. If there is none, the next one to arrive will wake the

@@ -2,7 +2,7 @@
 //! connections to other nodes. After it has received a snapshot, the node restarts Raft and the
 //! shard on the new files.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -10,6 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
+use openraft::type_config::alias::WatchReceiverOf;
 use qwerq_core::Format;
 use qwerq_proto::secret::Secret;
 use qwerq_storage::journal::{Applied, Journal};
@@ -27,7 +29,7 @@ use super::membership::known_members::KnownMembers;
 use super::membership::superseded;
 use super::network::log_throttle::LogThrottle;
 use super::network::{
-    Dialler, FrontEnds, Heartbeats, Hops, Identity, NodeAddresses, Server, pass_on_refusals,
+    FrontEnds, Heartbeats, Hops, Identity, NodeAddresses, Server, TcpRoute, pass_on_refusals,
     pre_vote, serve,
 };
 use super::raft::applied_state::AppliedState;
@@ -37,8 +39,11 @@ use super::raft::hard_state::{HardState, HardStateError, Successor};
 use super::raft::lease::Lease;
 use super::raft::log::{Log, Synced, chain, next};
 use super::raft::moment::Moment;
+use super::raft::peer::Peers;
 use super::raft::state_machine::StateMachine;
-use super::raft::types::{Address, LogId, Membership, Metrics, Raft, StoredMembership, config};
+use super::raft::types::{
+    Address, LogId, Metrics, Raft, RaftHandle, StoredMembership, config, sole_voter,
+};
 use super::raft::watch::Watch;
 use super::state::State;
 use super::status::{Change, Cluster, ClusterError, ClusterStatus, Details, Member, Role};
@@ -189,7 +194,7 @@ struct View {
 
 #[derive(Clone)]
 struct Running {
-    metrics: watch::Receiver<Metrics>,
+    metrics: WatchReceiverOf<Raft, Metrics>,
     log: Log<DiskFiles>,
     lease: Arc<Lease>,
     flags: Arc<NodeFlags>,
@@ -387,8 +392,7 @@ impl Node {
     /// `applied`.
     pub(crate) fn first_mark(&self, applied: Applied) -> AppliedState {
         let last = founding(applied);
-        let members = BTreeMap::from([(self.config.node_id, self.identity.address.clone())]);
-        let membership = Membership::new(vec![[self.config.node_id].into()], members);
+        let membership = sole_voter(self.config.node_id, self.identity.address.clone());
         AppliedState { last: Some(last), membership: StoredMembership::new(Some(last), membership) }
     }
 
@@ -505,7 +509,6 @@ impl Node {
             time: Arc::clone(&self.identity.time),
             applied_state,
             segment: 0,
-            answers: Vec::new(),
             stop: Some(stop),
             thread: Some(thread),
         })
@@ -535,8 +538,8 @@ impl Task {
     fn run(
         self,
         listener: TcpListener,
-        machine: StateMachine<DiskFiles>,
-        started: &std::sync::mpsc::Sender<Result<openraft::Raft<Raft>, String>>,
+        machine: StateMachine,
+        started: &std::sync::mpsc::Sender<Result<RaftHandle, String>>,
         stopped: oneshot::Receiver<()>,
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -545,16 +548,13 @@ impl Task {
             Err(error) => return drop(started.send(Err(error.to_string()))),
         };
         runtime.block_on(async {
-            let dialler = Dialler {
-                identity: Arc::clone(&self.identity),
-                log: self.log.clone(),
-                lease: Arc::clone(&self.lease),
-            };
+            let route = TcpRoute::maker(&self.identity, &self.log, &self.lease);
+            let peers = Peers { log: self.log.clone(), lease: Arc::clone(&self.lease), route };
             let settings = Arc::new(config(&self.name));
             let raft = openraft::Raft::new(
                 self.identity.node_id,
                 settings,
-                dialler,
+                peers,
                 self.log.clone(),
                 machine,
             )
@@ -582,7 +582,7 @@ impl Task {
     async fn run_background_tasks(
         &self,
         listener: TcpListener,
-        raft: &openraft::Raft<Raft>,
+        raft: &RaftHandle,
         stopped: oneshot::Receiver<()>,
     ) {
         let listener = listener
@@ -702,7 +702,7 @@ impl View {
             return unknown(node_id, waits.as_ref());
         };
 
-        let metrics = metrics.borrow().clone();
+        let metrics = metrics.borrow_watched().clone();
         let hard_state = log.hard_state();
         let now = Moment::now();
         let state = State::of(&log, &flags, &lease);

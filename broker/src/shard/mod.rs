@@ -63,7 +63,6 @@ use crate::limits::BATCH_BYTES_SOFT_MAX;
 use crate::runtime;
 use crate::token_mark::TokenMark;
 use commit::log::Log;
-use commit::pipeline::Pipeline;
 use connections::reply::Reply;
 use connections::sessions::Sessions;
 use context::RequestContext;
@@ -242,14 +241,8 @@ impl Shard {
         let until = (!batch_interval.is_zero()).then(|| began + batch_interval);
         let mut worked = Duration::ZERO;
         for _ in 1..COMMANDS_PER_TURN {
-            let ends_batch = match self.in_cluster {
-                Some(_) => Pipeline::has_half_window(self.leader.pending.messages, batch_interval),
-                None => self.leader.pipeline.ends_batch(
-                    worked,
-                    self.leader.pending.messages,
-                    batch_interval,
-                ),
-            };
+            let messages = self.leader.pending.messages;
+            let ends_batch = self.leader.pipeline.ends_batch(worked, messages, batch_interval);
             if self.stopping
                 || self.log.bytes() >= BATCH_BYTES_SOFT_MAX
                 || worked >= TURN_TIME
@@ -267,7 +260,7 @@ impl Shard {
                 next
             });
             let Some(command) = next else { return Ok(false) };
-            if matches!(command, Command::Committed) && self.in_cluster.is_none() {
+            if matches!(command, Command::Committed) {
                 self.take_synced()?;
             }
 
@@ -410,8 +403,7 @@ impl Shard {
                 self.leader.dispatch.payloads_ready(queue);
                 self.resume(Reason::Disk(queue))?;
             }
-            // This only wakes the shard. Every turn picks up the committed batches.
-            Command::Committed => {}
+            Command::Committed => self.take_replicated_in_turn()?,
             Command::Drain(waiter) => self.drain_for_shutdown(waiter),
             Command::Stop => self.stopping = true,
         }

@@ -318,6 +318,7 @@ mod tests {
                     begins,
                     front_ends: Default::default(),
                     clock: None,
+                    appends_max: None,
                 },
             )
         };

@@ -5,10 +5,9 @@
 //! commits its whole log. The new cluster has another id, so the old nodes cannot connect to it.
 //! A second entry moves the streams ahead, so that no new event gets the offset of a lost one.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use openraft::{EntryPayload, LeaderId};
+use openraft::EntryPayload;
 use qwerq_core::{Body, Format};
 use qwerq_storage::journal::{self, Applied, Batch, Journal, JournalError};
 use qwerq_storage::store::{Replacement, Store, StoreError, StoreOptions};
@@ -18,7 +17,9 @@ use crate::cluster::membership::known_members::KnownMembers;
 use crate::cluster::raft::applied_state::AppliedState;
 use crate::cluster::raft::hard_state::{HardState, HardStateError};
 use crate::cluster::raft::record::{self, journal_index};
-use crate::cluster::raft::types::{Address, Entry, LogId, Membership, Turn, Vote};
+use crate::cluster::raft::types::{
+    Address, Entry, LogId, Membership, Turn, sole_voter, vote_for_nobody,
+};
 use crate::cluster::turn::{self, Draft};
 use crate::files::DiskFiles;
 use crate::metrics::now_ms;
@@ -199,10 +200,7 @@ impl Recovery {
                 return Err(RecoveryError::OtherNumber { node: own, members });
             }
             // The next election must be in a later term than the last entry.
-            hard_state.vote = Some(Vote {
-                leader_id: LeaderId { term: last.leader_id.term, voted_for: None },
-                committed: false,
-            });
+            hard_state.vote = Some(vote_for_nobody(last.leader_id.term));
         } else if !hard_state.is_recovering
             && hard_state.gives_way_to.is_none()
             && membership.voter_ids().eq([hard_state.node_id])
@@ -279,7 +277,7 @@ impl Recovery {
     fn stand_alone(&mut self) -> Result<(), RecoveryError> {
         let own = self.hard_state.node_id;
         let address = self.membership.get_node(&own).cloned().unwrap_or_else(Address::default);
-        let membership = Membership::new(vec![[own].into()], BTreeMap::from([(own, address)]));
+        let membership = sole_voter(own, address);
         let before = journal_index(self.last.index);
         if self.journal.last().index < before {
             self.journal.restart_after(Applied { index: before, ..Applied::default() })?;

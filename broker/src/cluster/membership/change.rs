@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use openraft::ChangeMembers;
+use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{mpsc, oneshot};
 
 use super::known_members::KnownMembers;
@@ -19,8 +20,8 @@ use crate::cluster::raft::lease::Lease;
 use crate::cluster::raft::log::{Log, chain};
 use crate::cluster::raft::moment::Moment;
 use crate::cluster::raft::transfer::Transfer;
-use crate::cluster::raft::types::{Address, Raft};
-use crate::cluster::status::{Change, ClusterError, ClusterStatus};
+use crate::cluster::raft::types::{Address, RaftHandle};
+use crate::cluster::status::{Change, ClusterError, ClusterStatus, Member};
 use crate::files::DiskFiles;
 use crate::limits::LEADER_HEARTBEAT;
 
@@ -30,7 +31,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// How many probes in a row a node of the bootstrap may miss before the next one is added.
 const MISSED_PROBES_MAX: u32 = 6;
 
-/// How many entries a node may be behind and still count as caught up.
+/// How many committed entries a node may lack and still count as caught up.
 const LAG_MAX: u64 = 64;
 
 /// How long the leader's disk may be low or unhealthy before it transfers the leadership.
@@ -50,7 +51,7 @@ pub(crate) struct MembershipManager {
     /// The content of `members.json`.
     pub(crate) known: tokio::sync::Mutex<Option<KnownMembers>>,
     pub(crate) identity: Arc<Identity>,
-    pub(crate) raft: openraft::Raft<Raft>,
+    pub(crate) raft: RaftHandle,
     pub(crate) log: Log<DiskFiles>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) flags: Arc<NodeFlags>,
@@ -255,7 +256,7 @@ impl MembershipManager {
             )));
         }
 
-        if member.lag.is_none_or(|lag| lag > LAG_MAX) {
+        if !is_caught_up(status, member) {
             return Err(refused(format!(
                 "node {id} is too far behind to lead; try again when it has caught up"
             )));
@@ -356,7 +357,7 @@ impl MembershipManager {
 
     /// Saves the voters to `members.json`, once their entry is synced.
     async fn note_members(&self) {
-        let membership = Arc::clone(&self.raft.metrics().borrow().membership_config);
+        let membership = Arc::clone(&self.raft.metrics().borrow_watched().membership_config);
         if self.log.at_most_synced(*membership.log_id()) != *membership.log_id() {
             return;
         }
@@ -561,10 +562,14 @@ impl MembershipManager {
     }
 }
 
+/// Whether a node has nearly all committed entries. Entries in flight do not count, because a slow
+/// commit has many of them.
+fn is_caught_up(status: &ClusterStatus, member: &Member) -> bool {
+    member.matched_index.is_some_and(|matched| matched + LAG_MAX >= status.committed_index)
+}
+
 /// Returns the milliseconds since the last contact with a node, unless its log lags.
 fn contact_if_caught_up(status: &ClusterStatus, id: u64) -> Option<u64> {
     let member = status.members.iter().find(|member| member.id == id);
-    member
-        .filter(|member| member.lag.is_some_and(|lag| lag <= LAG_MAX))
-        .and_then(|member| member.last_contact_ms)
+    member.filter(|member| is_caught_up(status, member)).and_then(|member| member.last_contact_ms)
 }

@@ -10,24 +10,21 @@
 
 use std::collections::BTreeSet;
 
-use openraft::raft::{VoteRequest, VoteResponse};
-use openraft::{LeaderId, RaftTypeConfig};
-
 use crate::cluster::raft::fan_out::until_enough;
 use crate::cluster::raft::lease::LeaderInfo;
 use crate::cluster::raft::log::Log;
 use crate::cluster::raft::rpc::RpcError;
-use crate::cluster::raft::types::{LogId, Raft, Vote};
+use crate::cluster::raft::types::{LogId, RaftHandle, VoteRequest, VoteResponse, vote_for_nobody};
 use crate::files::Files;
 use crate::limits::ELECTION_MAX;
 
 /// The query for a voter's term.
-pub(crate) fn term_query() -> VoteRequest<<Raft as RaftTypeConfig>::NodeId> {
-    VoteRequest::new(Vote::default(), None)
+pub(crate) fn term_query() -> VoteRequest {
+    VoteRequest::new(vote_for_nobody(0), None)
 }
 
 /// Whether a request is that query.
-pub(crate) fn is_term_query(request: &VoteRequest<u64>) -> bool {
+pub(crate) fn is_term_query(request: &VoteRequest) -> bool {
     request.vote.leader_id.term == 0
 }
 
@@ -38,13 +35,13 @@ pub(crate) fn is_term_query(request: &VoteRequest<u64>) -> bool {
 /// # Errors
 /// [`RpcError::TermUnknown`] while too few of the others answer.
 pub(crate) async fn learn<F: Files, A>(
-    raft: &openraft::Raft<Raft>,
+    raft: &RaftHandle,
     log: &Log<F>,
     led: Option<&LeaderInfo>,
     asked: impl Fn(u64, String) -> A,
 ) -> Result<(), RpcError>
 where
-    A: Future<Output = Option<VoteResponse<u64>>> + Send + 'static,
+    A: Future<Output = Option<VoteResponse>> + Send + 'static,
 {
     let Some(led) = led.filter(|_| log.has_no_promises()) else { return Ok(()) };
     let own = log.hard_state().node_id;
@@ -55,7 +52,7 @@ where
     let mut answered = BTreeSet::new();
     let mut term = 0;
     let mut last = None::<LogId>;
-    let knows = until_enough(asked, ELECTION_MAX, |id, response: VoteResponse<u64>| {
+    let knows = until_enough(asked, ELECTION_MAX, |id, response: VoteResponse| {
         // A node that has never voted is empty too, and its answer does not count.
         if response.vote.leader_id.term > 0 {
             answered.insert(id);
@@ -70,7 +67,7 @@ where
         });
     }
 
-    let promise = Vote { leader_id: LeaderId { term, voted_for: None }, committed: false };
+    let promise = vote_for_nobody(term);
     let taken = raft.vote(VoteRequest::new(promise, log.last())).await?;
     if taken.vote < promise {
         return Err(RpcError::TermUnknown { silent: Vec::new() });

@@ -3,15 +3,13 @@
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use openraft::raft::AppendEntriesRequest;
-use openraft::{CommittedLeaderId, LeaderId};
 
 use super::frames::broken;
 use crate::cluster::raft::record;
-use crate::cluster::raft::types::{LogId, Raft, Vote};
+use crate::cluster::raft::types::{AppendRequest, LogId, Vote};
 
 /// Encodes the body of a request as parts to send in order. The entries are not copied.
-pub(crate) fn encode(request: &AppendEntriesRequest<Raft>) -> Vec<Bytes> {
+pub(crate) fn encode(request: &AppendRequest) -> Vec<Bytes> {
     const HEAD_BYTES: usize = 55;
     const ENTRY_HEAD_BYTES: usize = 21;
     let out = &mut BytesMut::with_capacity(HEAD_BYTES + request.entries.len() * ENTRY_HEAD_BYTES);
@@ -45,9 +43,10 @@ fn put_log_id(log_id: LogId, out: &mut BytesMut) {
     out.put_u64_le(log_id.index);
 }
 
-pub(crate) fn decode(mut body: Bytes) -> io::Result<AppendEntriesRequest<Raft>> {
+pub(crate) fn decode(mut body: Bytes) -> io::Result<AppendRequest> {
     let from = &mut body;
-    let vote = Vote { leader_id: LeaderId::new(u64(from)?, u64(from)?), committed: u8(from)? == 1 };
+    let mut vote = Vote::new(u64(from)?, u64(from)?);
+    vote.committed = u8(from)? == 1;
     let prev_log_id = optional(from)?;
     let leader_commit = optional(from)?;
     let count = u32(from)?;
@@ -64,7 +63,7 @@ pub(crate) fn decode(mut body: Bytes) -> io::Result<AppendEntriesRequest<Raft>> 
     }
 
     match from.is_empty() {
-        true => Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }),
+        true => Ok(AppendRequest { vote, prev_log_id, entries, leader_commit }),
         false => Err(broken("trailing bytes after the entries of an append request")),
     }
 }
@@ -86,7 +85,7 @@ fn u8(from: &mut Bytes) -> io::Result<u8> {
 }
 
 fn log_id(from: &mut Bytes) -> io::Result<LogId> {
-    Ok(LogId::new(CommittedLeaderId::new(u64(from)?, 0), u64(from)?))
+    Ok(LogId::new(u64(from)?.into(), u64(from)?))
 }
 
 fn optional(from: &mut Bytes) -> io::Result<Option<LogId>> {
@@ -107,9 +106,9 @@ mod tests {
 
     #[test]
     fn append_round_trips_and_truncated_input_is_refused() {
-        let id = |term, index| LogId::new(CommittedLeaderId::new(term, 0), index);
-        let membership = Membership::new(vec![BTreeSet::from([1])], BTreeSet::from([1, 2]));
-        let request = AppendEntriesRequest::<Raft> {
+        let id = |term: u64, index| LogId::new(term.into(), index);
+        let membership = Membership::new_with_defaults(vec![BTreeSet::from([1])], [1, 2]);
+        let request = AppendRequest {
             vote: Vote::new_committed(3, 2),
             prev_log_id: Some(id(2, 9)),
             entries: vec![

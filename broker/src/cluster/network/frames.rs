@@ -8,17 +8,16 @@ use std::io::{self, IoSlice};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use openraft::raft::AppendEntriesResponse;
 use qwerq_storage::disk_health::DiskReport;
 use qwerq_storage::store::Shortage;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::time::timeout;
 
 use super::handshake::Refused;
 use super::transport::Stream;
-use crate::cluster::raft::types::{Address, Vote};
+use crate::cluster::raft::types::{Address, AppendResponse, SnapshotMeta, Vote};
 use crate::cluster::time::ClockReport;
 use crate::limits::NODE_FRAME_BYTES_MAX;
 
@@ -68,7 +67,7 @@ pub(crate) struct Delegation {
 /// The answer to APPEND.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Appended {
-    pub(super) response: AppendEntriesResponse<u64>,
+    pub(super) response: AppendResponse,
     /// Whether the disk of the answering node is low.
     pub(super) is_low: bool,
     /// The kinds of writes for which its disk has no space.
@@ -89,7 +88,7 @@ pub(super) struct Appended {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct SnapshotHead {
     pub(super) vote: Vote,
-    pub(super) meta: openraft::SnapshotMeta<u64, Address>,
+    pub(super) meta: SnapshotMeta,
     /// The approximate size of the store in bytes.
     #[serde(default)]
     pub(super) bytes: u64,
@@ -110,13 +109,11 @@ pub(super) struct SnapshotEnd {
     pub(super) crc: u32,
 }
 
-/// A connection between two nodes.
-pub(crate) struct Wire {
-    pub(super) stream: Stream,
+/// A connection between two nodes, or one half of it.
+pub(crate) struct Wire<S = Stream> {
+    pub(super) stream: S,
     pub(super) received: BytesMut,
     pub(super) frame_bytes_max: u32,
-    /// The next frame is the reply to an abandoned request.
-    pub(super) has_stale_answer: bool,
 }
 
 pub(super) fn broken(what: impl Into<String>) -> io::Error {
@@ -125,14 +122,21 @@ pub(super) fn broken(what: impl Into<String>) -> io::Error {
 
 impl Wire {
     pub(super) fn new(stream: Stream) -> Wire {
-        Wire {
-            stream,
-            received: BytesMut::new(),
-            frame_bytes_max: HELLO_BYTES_MAX,
-            has_stale_answer: false,
-        }
+        Wire { stream, received: BytesMut::new(), frame_bytes_max: HELLO_BYTES_MAX }
     }
 
+    /// Splits the connection, so that answers are received while a request is being sent.
+    pub(super) fn split(self) -> (Wire<ReadHalf<Stream>>, Wire<WriteHalf<Stream>>) {
+        let Wire { stream, received, frame_bytes_max } = self;
+        let (reading, writing) = tokio::io::split(stream);
+        (
+            Wire { stream: reading, received, frame_bytes_max },
+            Wire { stream: writing, received: BytesMut::new(), frame_bytes_max },
+        )
+    }
+}
+
+impl<S: AsyncWrite + Unpin> Wire<S> {
     pub(super) async fn send(&mut self, kind: u8, body: &[u8]) -> io::Result<()> {
         let mut frame = Vec::with_capacity(5 + body.len());
         begin(&mut frame, kind);
@@ -171,7 +175,9 @@ impl Wire {
         }
         timeout(time_limit, self.stream.flush()).await?
     }
+}
 
+impl<S: AsyncRead + Unpin> Wire<S> {
     /// Receives the next frame, or `None` if the peer has closed the connection. It is cancel safe.
     pub(super) async fn receive(&mut self) -> io::Result<Option<(u8, Bytes)>> {
         /// Small frames share a buffer of this size. A larger frame gets its own buffer, into which

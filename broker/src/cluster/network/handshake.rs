@@ -13,7 +13,7 @@ use crate::cluster::membership::formats::Formats;
 use crate::cluster::raft::lease::LeaderInfo;
 use crate::cluster::raft::types::Address;
 use crate::cluster::time::ClockReport;
-use crate::limits::HELLO_TIMEOUT;
+use crate::limits::{APPENDS_MAX, HELLO_TIMEOUT};
 
 /// The first frame of the node that dials. It has the token, and therefore no `Debug`.
 #[derive(Serialize, Deserialize)]
@@ -54,6 +54,10 @@ pub(crate) struct Welcome {
     /// Its clocks.
     #[serde(default)]
     pub(crate) clock: Option<ClockReport>,
+    /// How many APPENDs it works on at once. Without it, the node syncs each one before it reads the
+    /// next, so a stream of small requests would slow it down.
+    #[serde(default)]
+    pub(crate) appends_max: Option<usize>,
 }
 
 /// The answer that refuses a HELLO or a request.
@@ -155,6 +159,7 @@ impl Identity {
             begins,
             front_ends,
             clock: Some(self.time.report()),
+            appends_max: Some(APPENDS_MAX),
         };
         wire.send_json(kind::WELCOME, &welcome).await
     }

@@ -79,7 +79,7 @@ impl<F: Files> Heartbeats<F> {
 
     /// Sends pipelined heartbeats on one connection, until that breaks or this node stops leading.
     async fn converse(&self, node: u64, address: &str) -> io::Result<()> {
-        let mut wire =
+        let (mut wire, _) =
             replication_wire(&self.identity, &self.log, &self.lease, node, address).await?;
         let mut unanswered: VecDeque<(Vote, Moment)> = VecDeque::new();
         let mut due = interval(self.lease.heartbeat_interval());
@@ -99,7 +99,7 @@ impl<F: Files> Heartbeats<F> {
                     // This node may have voted for another one since. A follower that cannot
                     // write does not count toward the quorum.
                     if self.vote() == Some(vote) && !is_stalled {
-                        rpc::appended(&self.lease, vote.leader_id.term, node, sent, &response);
+                        rpc::appended(&self.lease, vote.leader_id.term, node, sent, response);
                     }
                 }
                 _ = due.tick() => {

@@ -7,10 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use openraft::raft::AppendEntriesResponse;
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesOrdered;
+use openraft::async_runtime::WatchReceiver;
 use qwerq_storage::store::{Applied, Shortage, StoreError, Write};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
+use tokio::sync::{RwLockReadGuard, mpsc};
 use tokio::task::JoinSet;
 
 use super::frames::{
@@ -34,15 +37,15 @@ use crate::cluster::raft::rpc;
 use crate::cluster::raft::snapshot::{Incoming, IncomingError};
 use crate::cluster::raft::snapshot_space::{Fit, SnapshotSpace};
 use crate::cluster::raft::transfer;
-use crate::cluster::raft::types::{LogId, Raft, Vote};
+use crate::cluster::raft::types::{AppendRequest, AppendResponse, LogId, RaftHandle, Vote};
 use crate::cluster::state::State;
 use crate::files::{Files, Reserve};
-use crate::limits::{NODE_FRAME_BYTES_MAX, SEGMENT_BYTES, SNAPSHOT_CHUNK_TIMEOUT};
+use crate::limits::{APPENDS_MAX, NODE_FRAME_BYTES_MAX, SEGMENT_BYTES, SNAPSHOT_CHUNK_TIMEOUT};
 use crate::quantity;
 
 pub(crate) struct Server<F: Files> {
     pub(crate) identity: Arc<Identity>,
-    pub(crate) raft: openraft::Raft<Raft>,
+    pub(crate) raft: RaftHandle,
     pub(crate) log: Log<F>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) flags: Arc<NodeFlags>,
@@ -81,10 +84,7 @@ async fn converse<F: Files>(stream: TcpStream, peer: SocketAddr, server: Arc<Ser
         let (mut wire, hello) = Wire::from(&server.identity, stream, peer).await?;
         let Some(hello) = server.greet(hello, &mut wire, peer).await? else { return Ok(()) };
         wire.frame_bytes_max = NODE_FRAME_BYTES_MAX;
-        while let Some((kind, body)) = wire.receive().await? {
-            server.answer(&mut wire, kind, body, &hello).await?;
-        }
-        io::Result::Ok(())
+        server.answer_all(&mut wire, &hello).await
     };
     if let Err(error) = ended.await {
         tracing::debug!(%peer, %error, "peer connection closed");
@@ -149,7 +149,7 @@ impl<F: Files> Server<F> {
         };
         let is_alone = {
             let metrics = self.raft.metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             metrics.membership_config.membership().voter_ids().eq([node_id])
         };
         let is_listed = led.has_majority && led.members.contains_key(&node_id);
@@ -164,82 +164,120 @@ impl<F: Files> Server<F> {
             .map_err(io::Error::other)
     }
 
+    /// Answers a connection's requests. It goes on reading while APPENDs wait for the disk, so that
+    /// their syncs overlap.
+    async fn answer_all(&self, wire: &mut Wire, hello: &Hello) -> io::Result<()> {
+        let mut appends = FuturesOrdered::new();
+        loop {
+            tokio::select! {
+                biased;
+                Some(appended) = appends.next() => wire.send_json(kind::APPENDED, &appended?).await?,
+                frame = wire.receive(), if appends.len() < APPENDS_MAX => match frame? {
+                    Some((kind::APPEND, body)) => {
+                        let request = self.admit_append(body, hello).await?;
+                        appends.push_back(self.append(request, hello));
+                    }
+                    Some((kind, body)) => self.answer(wire, kind, body, hello).await?,
+                    None => return Ok(()),
+                },
+            }
+        }
+    }
+
+    /// Keeps a snapshot from replacing this node's state while the guard lives. It does not wait,
+    /// because the snapshot may be waiting for an APPEND of the same connection.
+    fn hold_state(&self) -> io::Result<RwLockReadGuard<'_, bool>> {
+        let guard = self.ended.try_read().ok().filter(|ended| !**ended);
+        guard.ok_or_else(|| io::Error::other("this node is restarting from a snapshot"))
+    }
+
+    /// Learns the current term first, if this node is empty; see `membership/rejoin.rs`.
+    async fn learn_term(&self, hello: &Hello) -> io::Result<()> {
+        let asked = |id, address: String| {
+            let identity = Arc::clone(&self.identity);
+            let cluster = self.log.hard_state().cluster_id;
+            // The leader may have moved since it was added.
+            let claimed = hello
+                .address
+                .as_ref()
+                .filter(|_| id == hello.from)
+                .map_or_else(|| address.clone(), |own| own.raft.clone());
+            async move {
+                let ask = |at| ask_vote(&identity, cluster.clone(), id, at, rejoin::term_query());
+                tokio::select! {
+                    Ok(answer) = ask(&address) => Some(answer),
+                    Ok(answer) = ask(&claimed), if claimed != address => Some(answer),
+                    else => None,
+                }
+            }
+        };
+        let learnt = rejoin::learn(&self.raft, &self.log, hello.leads.as_ref(), asked).await;
+        if let Err(error) = &learnt
+            && self.identity.log_throttle.allows(&error.to_string())
+        {
+            tracing::warn!(leader = hello.from, "{error}");
+        }
+        learnt.map_err(io::Error::other)
+    }
+
+    /// Decodes an APPEND, and returns it once this node has room for its entries.
+    async fn admit_append(&self, body: Bytes, hello: &Hello) -> io::Result<AppendRequest> {
+        self.learn_term(hello).await?;
+        let bytes = body.len() as u64;
+        let request = append::decode(body)?;
+        if !request.entries.is_empty() {
+            if self.shortage().stops(Write::Move) && !self.reserve.has_room_to_follow(bytes) {
+                return Err(io::Error::other(self.lacks(SEGMENT_BYTES.into())));
+            }
+            // A node that catches up must not receive faster than its memory allows.
+            self.queue.until_below(self.identity.metrics.headroom.share()).await;
+        }
+        Ok(request)
+    }
+
+    fn shortage(&self) -> Shortage {
+        Shortage(self.flags.shortage.load(Ordering::Acquire))
+    }
+
+    /// Passes an APPEND to Raft, and returns its answer.
+    async fn append(&self, request: AppendRequest, hello: &Hello) -> io::Result<Appended> {
+        let _state = self.hold_state()?;
+        let has_entries = !request.entries.is_empty();
+        let is_heartbeat = rpc::is_heartbeat(&request);
+        let disk = is_heartbeat.then(|| self.identity.metrics.disk.report());
+        let timeout = hello.leads.as_ref().map(LeaderInfo::election_timeout).unwrap_or_default();
+        let response = rpc::append(&self.raft, &self.log, &self.flags, request, timeout)
+            .await
+            .map_err(io::Error::other)?;
+        if has_entries && response == AppendResponse::Success {
+            self.flags.missing_bytes.store(0, Ordering::Release);
+        }
+
+        Ok(Appended {
+            response,
+            is_low: self.flags.low.load(Ordering::Acquire),
+            shortage: self.shortage(),
+            missing_bytes: self.flags.missing_bytes.load(Ordering::Acquire),
+            disk,
+            clock: is_heartbeat.then(|| self.identity.time.report()),
+        })
+    }
+
+    /// Answers a request other than APPEND.
     async fn answer(
         &self,
         wire: &mut Wire,
         kind: u8,
-        body: bytes::Bytes,
+        body: Bytes,
         hello: &Hello,
     ) -> io::Result<()> {
-        if matches!(kind, kind::APPEND | kind::SNAPSHOT) {
-            let asked = |id, address: String| {
-                let identity = Arc::clone(&self.identity);
-                let cluster = self.log.hard_state().cluster_id;
-                // The leader may have moved since it was added.
-                let claimed = hello
-                    .address
-                    .as_ref()
-                    .filter(|_| id == hello.from)
-                    .map_or_else(|| address.clone(), |own| own.raft.clone());
-                async move {
-                    tokio::select! {
-                        Ok(answer) = ask_vote(&identity, cluster.clone(), id, &address) => Some(answer),
-                        Ok(answer) = ask_vote(&identity, cluster.clone(), id, &claimed), if claimed != address => Some(answer),
-                        else => None,
-                    }
-                }
-            };
-            let learnt = rejoin::learn(&self.raft, &self.log, hello.leads.as_ref(), asked).await;
-            if let Err(error) = &learnt
-                && self.identity.log_throttle.allows(&error.to_string())
-            {
-                tracing::warn!(leader = hello.from, "{error}");
-            }
-            learnt.map_err(io::Error::other)?;
-        }
-
         if kind == kind::SNAPSHOT {
+            self.learn_term(hello).await?;
             return self.receive_snapshot(wire, &json(&body)?, hello.from).await;
         }
-        let ended = self.ended.read().await;
-        if *ended {
-            return Err(io::Error::other("this node is restarting from a snapshot"));
-        }
 
+        let _state = self.hold_state()?;
         match kind {
-            kind::APPEND => {
-                let bytes = body.len() as u64;
-                let shortage = Shortage(self.flags.shortage.load(Ordering::Acquire));
-                let request = append::decode(body)?;
-                let has_entries = !request.entries.is_empty();
-                if has_entries
-                    && shortage.stops(Write::Move)
-                    && !self.reserve.has_room_to_follow(bytes)
-                {
-                    return Err(io::Error::other(self.lacks(SEGMENT_BYTES.into())));
-                }
-
-                if has_entries {
-                    // A node that catches up must not receive faster than its memory allows.
-                    self.queue.until_below(self.identity.metrics.headroom.share()).await;
-                }
-                let is_heartbeat = rpc::is_heartbeat(&request);
-                let disk = is_heartbeat.then(|| self.identity.metrics.disk.report());
-                let timeout =
-                    hello.leads.as_ref().map(LeaderInfo::election_timeout).unwrap_or_default();
-                let response = rpc::append(&self.raft, &self.log, &self.flags, request, timeout)
-                    .await
-                    .map_err(io::Error::other)?;
-                if has_entries && response == AppendEntriesResponse::Success {
-                    self.flags.missing_bytes.store(0, Ordering::Release);
-                }
-
-                let is_low = self.flags.low.load(Ordering::Acquire);
-                let missing_bytes = self.flags.missing_bytes.load(Ordering::Acquire);
-                let clock = is_heartbeat.then(|| self.identity.time.report());
-                let appended = Appended { response, is_low, shortage, missing_bytes, disk, clock };
-                wire.send_json(kind::APPENDED, &appended).await
-            }
             kind::TIME => {
                 self.identity.time.follow(json(&body)?);
                 Ok(())
@@ -327,7 +365,7 @@ impl<F: Files> Server<F> {
                 .await;
         };
 
-        let vote = self.raft.metrics().borrow().vote;
+        let vote = self.raft.metrics().borrow_watched().vote;
         let Some(last) = head.meta.last_log_id else {
             return Err(broken("the snapshot has no last log id"));
         };
@@ -453,7 +491,7 @@ impl<F: Files> Server<F> {
 
     /// Whether the leader's vote is current, and this node's log lacks the snapshot's last entry.
     async fn wants(&self, vote: Vote, last: LogId) -> io::Result<bool> {
-        let own = self.raft.metrics().borrow().vote;
+        let own = self.raft.metrics().borrow_watched().vote;
         let promised = self.log.hard_state().vote.is_none_or(|promised| vote >= promised);
         Ok(vote >= own && promised && !self.log.holds(last).await.map_err(io::Error::other)?)
     }

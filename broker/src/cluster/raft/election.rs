@@ -17,13 +17,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use openraft::AsyncRuntime;
+use openraft::async_runtime::WatchReceiver;
 
 use super::fan_out::until_enough;
 use super::lease::Lease;
 use super::log::{Log, WriteProgress, chain};
 use super::rpc;
 use super::types::Runtime;
-use super::types::{Address, LogId, Raft};
+use super::types::{Address, LogId, RaftHandle};
 use crate::cluster::link::NodeFlags;
 use crate::cluster::membership::healing;
 use crate::cluster::membership::voters::is_quorum;
@@ -79,7 +80,7 @@ impl Rivals {
 /// Starts elections when they are needed, for as long as it is polled. `asked` sends a pre-vote
 /// with this node's last log id, and returns `None` if there is no answer.
 pub(crate) async fn watch<F: Files, A>(
-    raft: &openraft::Raft<Raft>,
+    raft: &RaftHandle,
     log: &Log<F>,
     flags: &NodeFlags,
     lease: &Lease,
@@ -146,9 +147,9 @@ pub(crate) async fn watch<F: Files, A>(
 
 /// Returns this node's position among the voters other than its last leader, or `None` if it is not
 /// a voter.
-fn rank(raft: &openraft::Raft<Raft>) -> Option<u32> {
+fn rank(raft: &RaftHandle) -> Option<u32> {
     let metrics = raft.metrics();
-    let metrics = metrics.borrow();
+    let metrics = metrics.borrow_watched();
     let candidates = metrics
         .membership_config
         .voter_ids()
@@ -215,7 +216,7 @@ impl Backoff {
 
 /// Whether a majority would vote for this node.
 async fn wins_pre_vote<F: Files, A>(
-    raft: &openraft::Raft<Raft>,
+    raft: &RaftHandle,
     log: &Log<F>,
     timeout: Duration,
     asked: &impl Fn(u64, Address, Option<LogId>) -> A,
@@ -223,7 +224,7 @@ async fn wins_pre_vote<F: Files, A>(
 where
     A: Future<Output = Option<bool>> + Send + 'static,
 {
-    let membership = Arc::clone(&raft.metrics().borrow().membership_config);
+    let membership = Arc::clone(&raft.metrics().borrow_watched().membership_config);
     let membership = membership.membership();
     let own = log.hard_state().node_id;
     let last = log.last();

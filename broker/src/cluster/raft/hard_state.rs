@@ -2,7 +2,7 @@
 //! the last purged entry.
 //!
 //! It is one small file that is replaced atomically, so a crash leaves either the old or the new
-//! state. This module does not decide when the state changes. See `log.rs`.
+//! state. This module does not decide when the state changes. See `log/`.
 
 use std::io;
 
@@ -127,10 +127,8 @@ impl HardState {
 
     /// Keeps the vote, but forgets that it made a leader. A node does this at each start.
     ///
-    /// Otherwise openraft would let a restarted leader continue its term. That leader may have lost
-    /// entries that its followers already have (see `log.rs`), and would use their indexes for
-    /// other entries of the same term. So it must win a new election. If another node was the
-    /// leader, this node cannot know whether it is still alive.
+    /// The node cannot know whether that leader is still alive. If it led itself, it may have lost
+    /// unsynced entries that its followers already have, so it must win a new election.
     pub(crate) fn forget_leader(&mut self) {
         if let Some(vote) = &mut self.vote {
             vote.committed = false;

@@ -306,7 +306,7 @@ mod tests {
     fn lease(voters: &[&[u64]]) -> Lease {
         let lease = Lease::new(1, ElectionTimeout::MAX);
         let voters = voters.iter().map(|set| set.iter().copied().collect()).collect();
-        lease.set_members(&Membership::new(voters, ()));
+        lease.set_members(&Membership::new_with_defaults(voters, []));
         lease
     }
 
@@ -331,7 +331,7 @@ mod tests {
     #[test]
     fn leader_counts_as_followed_after_a_short_lease_has_lapsed() {
         let lease = Lease::new(1, ElectionTimeout::MIN);
-        lease.set_members(&Membership::new(vec![BTreeSet::from([1, 2, 3])], ()));
+        lease.set_members(&Membership::new_with_defaults(vec![BTreeSet::from([1, 2, 3])], []));
         let start = Moment::now();
         lease.answered(7, 2, start);
 

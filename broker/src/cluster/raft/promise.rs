@@ -8,7 +8,8 @@
 //! A request can wait inside openraft while the node decides to vote. Its answer would be a promise
 //! that is already broken, so [`Append::accept`] withholds it. This relies on openraft handling
 //! calls in order, and on all callers sharing one thread: do not await between checking the
-//! promise, beginning a [`Ballot`] and calling openraft.
+//! promise, beginning a [`Ballot`] and calling openraft. tokio may yield before such a call is
+//! queued, unless the call is `unconstrained`.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

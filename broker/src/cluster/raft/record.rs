@@ -11,7 +11,7 @@
 //! remains after a bootstrap.
 
 use bytes::Bytes;
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
 use qwerq_storage::journal::{Batch, Record};
 
 use super::types::{Entry, LogId, Turn};
@@ -36,7 +36,7 @@ pub(crate) fn journal_index(raft: u64) -> u64 {
 /// The log id of the entry at an index of the journal.
 pub(crate) fn log_id(term: u64, journal_index: u64) -> LogId {
     // A term has one leader at most, and Raft's ids do not name it.
-    LogId::new(CommittedLeaderId::new(term, 0), journal_index - 1)
+    LogId::new(term.into(), journal_index - 1)
 }
 
 /// An entry's kind and payload.

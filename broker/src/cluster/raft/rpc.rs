@@ -1,19 +1,22 @@
-//! Transport-independent additions to Raft's RPCs: a commit index that is limited to what is
-//! synced, the leader lease, and the rule that a node which has lost its log does not vote.
+//! Transport-independent additions to Raft's RPCs: the leader lease, and the rule that a node which
+//! has lost its log does not vote.
 
 use std::sync::atomic::Ordering;
 
 use openraft::AsyncRuntime;
-use openraft::error::{Fatal, RaftError};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::errors::{Fatal, RaftError};
+use openraft::raft::AppendError;
+use tokio::task::coop::unconstrained;
 
 use super::election_timeout::ElectionTimeout;
 use super::lease::Lease;
 use super::log::{Log, LogError, next};
 use super::moment::Moment;
 use super::record;
-use super::types::Runtime;
-use super::types::{LogId, Raft, Vote};
+use super::types::{
+    AppendRequest, AppendResponse, LogId, Raft, RaftHandle, Runtime, Vote, VoteRequest,
+    VoteResponse, vote_for_nobody,
+};
 use crate::cluster::link::NodeFlags;
 use crate::cluster::membership::healing;
 use crate::cluster::membership::rejoin;
@@ -26,9 +29,9 @@ use crate::runtime::now;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RpcError {
     #[error(transparent)]
-    Append(#[from] RaftError<u64>),
+    Append(#[from] RaftError<Raft>),
     #[error(transparent)]
-    Raft(#[from] Fatal<u64>),
+    Raft(#[from] Fatal<Raft>),
     #[error(transparent)]
     Log(#[from] LogError),
     #[error("the entries are not contiguous with the previous log entry")]
@@ -45,14 +48,9 @@ pub(crate) enum RpcError {
     TermUnknown { silent: Vec<u64> },
 }
 
-/// The commit index that a leader may announce: at most what it has synced itself. See `log.rs`.
-pub(crate) fn committed<F: Files>(log: &Log<F>, commit: Option<LogId>) -> Option<LogId> {
-    log.at_most_synced(commit)
-}
-
 /// Whether a request's entries follow `prev_log_id` without a gap. A leader that cannot read its
 /// log may send a gap, and a follower that accepted it would lose entries (openraft issue 1795).
-pub(crate) fn is_contiguous(request: &AppendEntriesRequest<Raft>) -> bool {
+pub(crate) fn is_contiguous(request: &AppendRequest) -> bool {
     let indexes = next(request.prev_log_id)..;
     request.entries.iter().zip(indexes).all(|(entry, index)| entry.log_id.index == index)
 }
@@ -63,16 +61,16 @@ pub(crate) fn appended(
     term: u64,
     follower: u64,
     sent: Moment,
-    response: &AppendEntriesResponse<u64>,
+    response: AppendResponse,
 ) {
-    if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+    if !matches!(response, AppendResponse::HigherVote(_)) {
         lease.answered(term, follower, sent);
     }
 }
 
 /// A request that only renews the lease. See `network/heartbeat.rs`.
-pub(crate) fn heartbeat(vote: Vote) -> AppendEntriesRequest<Raft> {
-    AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None }
+pub(crate) fn heartbeat(vote: Vote) -> AppendRequest {
+    AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None }
 }
 
 /// Returns the vote that this node's heartbeats carry, or `None` if it does not lead, has resigned,
@@ -86,32 +84,37 @@ pub(crate) fn heartbeat_vote<F: Files>(log: &Log<F>, lease: &Lease) -> Option<Vo
 }
 
 /// Whether a request is a [`heartbeat`].
-pub(crate) fn is_heartbeat(request: &AppendEntriesRequest<Raft>) -> bool {
+pub(crate) fn is_heartbeat(request: &AppendRequest) -> bool {
     request.entries.is_empty() && request.prev_log_id.is_none() && request.leader_commit.is_none()
 }
 
-/// Handles AppendEntries from a leader that has announced `timeout`.
+/// Handles AppendEntries from a leader that has announced `timeout`. The first poll passes the
+/// request to openraft, so the caller may begin the next request without awaiting this one.
 pub(crate) async fn append<F: Files>(
-    raft: &openraft::Raft<Raft>,
+    raft: &RaftHandle,
     log: &Log<F>,
     flags: &NodeFlags,
-    request: AppendEntriesRequest<Raft>,
+    request: AppendRequest,
     timeout: ElectionTimeout,
-) -> Result<AppendEntriesResponse<u64>, RpcError> {
+) -> Result<AppendResponse, RpcError> {
     if !is_contiguous(&request) {
         return Err(RpcError::Gap);
     }
     let vote = request.vote;
     let commit = request.leader_commit;
 
-    // openraft handles nothing during a sync, so a slow disk would let the lease expire.
+    // openraft handles nothing during a purge, so a slow disk would let the lease expire.
     if is_heartbeat(&request) && flags.promise.renew(vote, timeout) {
-        return Ok(AppendEntriesResponse::Success);
+        return Ok(AppendResponse::Success);
     }
 
     let append = flags.promise.begin_append();
-    let response = raft.append_entries(request).await?;
-    if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+    let response = match unconstrained(raft.append_entries(request)).await? {
+        Ok(_) => AppendResponse::Success,
+        Err(AppendError::Conflict { .. }) => AppendResponse::Conflict,
+        Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote),
+    };
+    if !matches!(response, AppendResponse::HigherVote(_)) {
         if !append.accept(vote, timeout) {
             return Err(RpcError::Voted);
         }
@@ -149,51 +152,59 @@ pub(crate) fn pre_vote<F: Files>(
 
 /// Handles RequestVote.
 pub(crate) async fn vote<F: Files>(
-    raft: &openraft::Raft<Raft>,
+    raft: &RaftHandle,
     log: &Log<F>,
     flags: &NodeFlags,
     lease: &Lease,
-    request: VoteRequest<u64>,
-) -> Result<VoteResponse<u64>, RpcError> {
+    request: VoteRequest,
+) -> Result<VoteResponse, RpcError> {
     if rejoin::is_term_query(&request) {
         // A node that is catching up may have forgotten a later term.
         let silent = Vec::new();
         return if log.is_healing() {
             Err(RpcError::TermUnknown { silent })
         } else {
-            Ok(not_granted(raft, log))
+            Ok(not_granted(log))
         };
     }
 
     let is_current = request.last_log_id >= log.last()
         && log.hard_state().vote.is_none_or(|own| request.vote >= own);
     if !is_current || !State::of(log, flags, lease).capabilities().votes {
-        return Ok(not_granted(raft, log));
+        return Ok(not_granted(log));
     }
 
     // A leader counts itself toward its quorum, so late answers must not revive its lease.
     lease.end_through(request.vote.leader_id.term - 1);
     let _ballot = flags.promise.begin_ballot();
-    adopt_vote(raft, request.vote).await?;
-    Ok(raft.vote(request).await?)
+    adopt_vote(raft, log, request.vote).await?;
+    Ok(raft.vote(VoteRequest::new(request.vote, request.last_log_id)).await?)
 }
 
 /// Makes openraft leave its leader and save `vote`, unless it has a higher or conflicting one. This
-/// grants nothing: `Raft::vote` still compares the logs.
+/// grants nothing: the answer is dropped, and the candidate's own request still compares the logs.
 ///
-/// `Raft::vote` alone refuses every candidate during openraft's own leader lease, which cannot be
-/// ended early. AppendEntries updates the vote without that check, and changes nothing else if its
-/// previous entry lies beyond the end of the log.
-pub(super) async fn adopt_vote(raft: &openraft::Raft<Raft>, vote: Vote) -> Result<(), RpcError> {
-    let prev_log_id = Some(record::log_id(vote.leader_id.term, u64::MAX));
-    raft.append_entries(AppendEntriesRequest { prev_log_id, ..heartbeat(vote) }).await?;
+/// openraft refuses every candidate during its own leader lease, which never expires, unless the
+/// request names the leader that has stepped down. With the greatest log id, a leader steps down
+/// even if it has appended entries since its lease was ended.
+pub(super) async fn adopt_vote<F: Files>(
+    raft: &RaftHandle,
+    log: &Log<F>,
+    vote: Vote,
+) -> Result<(), RpcError> {
+    let request = VoteRequest {
+        vote,
+        last_log_id: Some(record::log_id(u64::MAX, u64::MAX)),
+        leadership_transfer_from: log.hard_state().vote.map(|own| Vote { committed: true, ..own }),
+    };
+    unconstrained(raft.vote(request)).await?;
     Ok(())
 }
 
 /// Starts an election for a leadership transfer (TimeoutNow). The request may arrive late, when a
 /// leader serves again. A candidate votes for itself, so the node first waits for that leader's
 /// lease to end.
-pub(crate) async fn elect(raft: &openraft::Raft<Raft>, flags: &NodeFlags) -> Result<(), RpcError> {
+pub(crate) async fn elect(raft: &RaftHandle, flags: &NodeFlags) -> Result<(), RpcError> {
     // The leader's last heartbeat may have arrived late, too.
     let until = now() + ELECTION_MIN;
     while flags.promise.has_recent_leader() || flags.promise.is_starting() {
@@ -206,24 +217,20 @@ pub(crate) async fn elect(raft: &openraft::Raft<Raft>, flags: &NodeFlags) -> Res
 }
 
 /// Starts an election. The caller has just checked that no promise binds this node.
-pub(super) async fn campaign(
-    raft: &openraft::Raft<Raft>,
-    flags: &NodeFlags,
-) -> Result<(), Fatal<u64>> {
+pub(super) async fn campaign(raft: &RaftHandle, flags: &NodeFlags) -> Result<(), Fatal<Raft>> {
     let ballot = flags.promise.begin_ballot();
-    raft.trigger().elect().await?;
+    unconstrained(raft.trigger().elect(false)).await?;
     // openraft runs this after it has saved the vote.
-    raft.external_request(move |_| drop(ballot));
-    Ok(())
+    raft.external_request(move |_| drop(ballot)).await
 }
 
-fn not_granted<F: Files>(raft: &openraft::Raft<Raft>, log: &Log<F>) -> VoteResponse<u64> {
-    VoteResponse::new(raft.metrics().borrow().vote, log.last(), false)
+fn not_granted<F: Files>(log: &Log<F>) -> VoteResponse {
+    VoteResponse::new(log.hard_state().vote.unwrap_or(vote_for_nobody(0)), log.last(), false)
 }
 
 #[cfg(test)]
 mod tests {
-    use openraft::{EntryPayload, Vote};
+    use openraft::EntryPayload;
 
     use super::*;
     use crate::cluster::raft::record::log_id;
@@ -231,7 +238,7 @@ mod tests {
 
     #[test]
     fn request_with_a_gap_in_its_entries_is_detected() {
-        let request = |prev: Option<u64>, indexes: &[u64]| AppendEntriesRequest::<Raft> {
+        let request = |prev: Option<u64>, indexes: &[u64]| AppendRequest {
             vote: Vote::new_committed(3, 1),
             prev_log_id: prev.map(|index| log_id(2, index + 1)),
             entries: indexes

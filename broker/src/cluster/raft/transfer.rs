@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use openraft::AsyncRuntime;
+use openraft::async_runtime::WatchReceiver;
 use serde::{Deserialize, Serialize};
 
 use super::apply_queue::ApplyQueue;
@@ -20,7 +21,7 @@ use super::lease::Lease;
 use super::log::Log;
 use super::moment::Moment;
 use super::rpc;
-use super::types::{Raft, Runtime, Vote};
+use super::types::{RaftHandle, Runtime, Vote};
 use crate::cluster::link::NodeFlags;
 use crate::cluster::membership::voters::is_quorum;
 use crate::cluster::status::ClusterError;
@@ -96,7 +97,7 @@ pub(crate) trait Transport: Clone + Send + Sync + 'static {
 
 /// One transfer, run by the leader of `term`.
 pub(crate) struct Transfer<'a, F: Files, T> {
-    pub(crate) raft: &'a openraft::Raft<Raft>,
+    pub(crate) raft: &'a RaftHandle,
     pub(crate) log: &'a Log<F>,
     pub(crate) lease: &'a Lease,
     pub(crate) flags: &'a Arc<NodeFlags>,
@@ -188,7 +189,7 @@ impl<F: Files, T: Transport> Transfer<'_, F, T> {
 
     fn successor_has_caught_up(&self) -> bool {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let matched = metrics.replication.as_ref().and_then(|all| all.get(&self.successor));
         matched.is_some_and(|matched| *matched >= self.log.last())
     }
@@ -200,11 +201,12 @@ impl<F: Files, T: Transport> Transfer<'_, F, T> {
 
         // Saving the vote must not delay the transfer, whose cause may be this node's slow disk.
         let raft = self.raft.clone();
+        let log = self.log.clone();
         let ballot = self.flags.promise.begin_ballot();
         let vote = Vote::new(self.term + 1, self.successor);
         Runtime::spawn(async move {
             // A Raft that has stopped reports that in its metrics.
-            let _ = rpc::adopt_vote(&raft, vote).await;
+            let _ = rpc::adopt_vote(&raft, &log, vote).await;
             drop(ballot);
         });
     }
@@ -212,7 +214,7 @@ impl<F: Files, T: Transport> Transfer<'_, F, T> {
     /// Announces the resignation. Returns whether the successor can be elected at once.
     async fn release_voters(&self) -> bool {
         let own = self.log.hard_state().node_id;
-        let stored = Arc::clone(&self.raft.metrics().borrow().membership_config);
+        let stored = Arc::clone(&self.raft.metrics().borrow_watched().membership_config);
         let can_elect = |released: &BTreeSet<u64>| {
             released.contains(&self.successor) && is_quorum(stored.membership(), released)
         };
@@ -239,7 +241,7 @@ impl<F: Files, T: Transport> Transfer<'_, F, T> {
 
     async fn await_election(&self) -> Result<(), ClusterError> {
         let next_leader = || {
-            let vote = self.raft.metrics().borrow().vote;
+            let vote = self.raft.metrics().borrow_watched().vote;
             vote.leader_id.voted_for.filter(|_| vote.committed && vote.leader_id.term > self.term)
         };
         poll(VOTE_TIMEOUT, || next_leader().is_some()).await;

@@ -1,20 +1,31 @@
 //! The types and settings for openraft.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use openraft::type_config::alias::{
+    DefaultEntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf,
+};
 use openraft::{Config, SnapshotPolicy};
 use qwerq_storage::journal::Position;
-use qwerq_storage::store::Snapshot;
+use qwerq_storage::store;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::limits::{LEADER_HEARTBEAT, VOTE_TIMEOUT};
+use super::leader_id::LeaderId;
+use super::state_machine::StateMachine;
+use crate::limits::LEADER_HEARTBEAT;
+
+/// openraft's election timeout, which is also the length of its own leader lease: a century.
+/// `election.rs`, `lease.rs` and `promise.rs` take their place. That lease must never expire,
+/// because openraft would then drop a proposal and could still accept the next one.
+const NEVER: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// The runtime for Raft's tasks and timers: tokio, or the simulation in unit tests.
 #[cfg(not(test))]
-pub(crate) type Runtime = openraft::TokioRuntime;
+pub(crate) type Runtime = openraft_rt_tokio::TokioRuntime;
 #[cfg(test)]
 pub(crate) type Runtime = crate::cluster::simulation::Runtime;
 
@@ -25,40 +36,69 @@ openraft::declare_raft_types!(
         R = (),
         NodeId = u64,
         Node = Address,
-        SnapshotData = SnapshotData,
+        LeaderId = LeaderId,
         AsyncRuntime = Runtime,
 );
 
-pub(crate) type Entry = openraft::Entry<Raft>;
-pub(crate) type LogId = openraft::LogId<u64>;
-pub(crate) type Membership = openraft::Membership<u64, Address>;
-pub(crate) type Metrics = openraft::RaftMetrics<u64, Address>;
-pub(crate) type StorageError = openraft::StorageError<u64>;
-pub(crate) type StoredMembership = openraft::StoredMembership<u64, Address>;
-pub(crate) type Vote = openraft::Vote<u64>;
+/// A handle to a node's running Raft.
+pub(crate) type RaftHandle = openraft::Raft<Raft, StateMachine>;
 
-/// Openraft's settings.
+pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<Raft>;
+pub(crate) type Entry = DefaultEntryOf<Raft>;
+pub(crate) type LogId = LogIdOf<Raft>;
+pub(crate) type Membership = openraft::Membership<u64, Address>;
+pub(crate) type Metrics = openraft::RaftMetrics<Raft>;
+pub(crate) type Snapshot = SnapshotOf<Raft, SnapshotData>;
+pub(crate) type SnapshotMeta = SnapshotMetaOf<Raft>;
+pub(crate) type StoredMembership = StoredMembershipOf<Raft>;
+pub(crate) type Vote = openraft::Vote<LeaderId>;
+pub(crate) type VoteRequest = openraft::raft::VoteRequest<Raft>;
+pub(crate) type VoteResponse = openraft::raft::VoteResponse<Raft>;
+
+/// Returns the vote of a node that knows `term`, and has not voted in it.
+pub(crate) fn vote_for_nobody(term: u64) -> Vote {
+    Vote { leader_id: LeaderId { term, voted_for: None }, committed: false }
+}
+
+/// Returns the membership of a cluster that has only this node.
+pub(crate) fn sole_voter(id: u64, address: Address) -> Membership {
+    BTreeMap::from([(id, address)]).into()
+}
+
+/// Returns openraft's settings. docs/adr/cluster/0018 explains them.
 pub(crate) fn config(cluster: &str) -> Config {
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).expect("a few seconds");
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).expect("a century fits");
     let config = Config {
         cluster_name: cluster.to_owned(),
-        // openraft also uses this as the deadline of AppendEntries, which includes a sync, so it
-        // does not shrink with the election timeout. `network/heartbeat.rs` renews the lease.
+        // These heartbeats carry the commit index, and detect a follower that has lost its log.
+        // `network/heartbeat.rs` renews the lease.
         heartbeat_interval: millis(LEADER_HEARTBEAT),
-        // openraft uses this as the deadline of a vote. Its election timer is off, and
-        // `promise.rs` takes the place of its leader lease.
-        election_timeout_min: millis(VOTE_TIMEOUT),
-        election_timeout_max: millis(VOTE_TIMEOUT) + 1,
+        election_timeout_min: millis(NEVER),
+        election_timeout_max: millis(NEVER) + 1,
+        // `election.rs` starts each election, after a pre-vote.
+        enable_elect: false,
+        enable_pre_vote: Some(false),
+        enable_leader_restore: Some(false),
+        // A node with damaged files starts empty; see `membership/healing.rs`.
+        allow_log_reversion: Some(true),
         max_payload_entries: 1_024,
         // Checkpoints serve as snapshots, and decide which entries may be purged.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        replication_lag_threshold: u64::MAX,
-        // `election.rs` starts each election, after a pre-vote.
-        enable_elect: false,
         ..Config::default()
     };
     config.validate().expect("the constants above fit together")
+}
+
+/// A follower's answer to AppendEntries. It is sent as JSON, so the names must not change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum AppendResponse {
+    /// The follower has synced its log through the end of the request.
+    Success,
+    /// The follower lacks the entry before those of the request.
+    Conflict,
+    /// The follower has left this leader for that vote.
+    HigherVote(Vote),
 }
 
 /// The addresses of a node. It advertises them itself; see `network/`.
@@ -127,7 +167,7 @@ impl<'de> Deserialize<'de> for Turn {
 }
 
 /// A snapshot: the store as of its last checkpoint. `snapshot.rs` transfers it.
-pub(crate) struct SnapshotData(pub(crate) Snapshot);
+pub(crate) struct SnapshotData(pub(crate) store::Snapshot);
 
 impl fmt::Debug for SnapshotData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
 
 use super::apply_queue::ApplyQueue;
 use super::lease::Lease;
 use super::log::Log;
-use super::types::{LogId, Raft};
+use super::types::{LogId, RaftHandle};
 use crate::cluster::link::NodeFlags;
 use crate::files::Files;
 use crate::runtime::now as clock;
@@ -25,7 +26,7 @@ pub(crate) struct Watch<F: Files> {
 
 impl<F: Files> Watch<F> {
     /// Runs until Raft stops.
-    pub(crate) async fn follow(&self, raft: &openraft::Raft<Raft>) {
+    pub(crate) async fn follow(&self, raft: &RaftHandle) {
         let mut metrics = raft.metrics();
         let mut leader = None;
         let mut snapshot = None;
@@ -36,7 +37,13 @@ impl<F: Files> Watch<F> {
                 let failed = now.running_state.is_err();
                 let led =
                     if now.state == ServerState::Leader && !failed { now.current_term } else { 0 };
-                if self.flags.led.swap(led, Ordering::AcqRel) != led {
+                let is_confirmed = led > 0
+                    && (now.last_quorum_acked.is_some()
+                        || now.membership_config.voter_ids().eq([now.id]));
+                let confirmed = if is_confirmed { led } else { 0 };
+                let led_before = self.flags.led.swap(led, Ordering::AcqRel);
+                let confirmed_before = self.flags.confirmed.swap(confirmed, Ordering::AcqRel);
+                if (led_before, confirmed_before) != (led, confirmed) {
                     self.queue.nudge();
                 }
 

@@ -57,6 +57,8 @@ pub(super) struct Covered {
     pub(super) full_disks: u64,
     pub(super) refused: u64,
     pub(super) starts_with_kept: u64,
+    pub(super) overlapped_syncs: u64,
+    pub(super) streamed_appends: u64,
 }
 
 impl Covered {
@@ -65,7 +67,7 @@ impl Covered {
     /// A turn that outlives its leadership is not among them. Raft takes proposals in order, so the
     /// node would have to lose and win an election between two of Raft's steps. The tests of
     /// `leadership.rs` check that rule.
-    fn counts(&self) -> [(&'static str, u64); 28] {
+    fn counts(&self) -> [(&'static str, u64); 30] {
         [
             ("acknowledged", self.acknowledged),
             ("deliveries", self.deliveries),
@@ -95,6 +97,8 @@ impl Covered {
             ("full disks", self.full_disks),
             ("refused for a full disk", self.refused),
             ("starts with messages in the journal", self.starts_with_kept),
+            ("overlapped syncs", self.overlapped_syncs),
+            ("streamed appends", self.streamed_appends),
         ]
     }
 
@@ -128,6 +132,8 @@ impl Covered {
         self.full_disks += other.full_disks;
         self.refused += other.refused;
         self.starts_with_kept += other.starts_with_kept;
+        self.overlapped_syncs += other.overlapped_syncs;
+        self.streamed_appends += other.streamed_appends;
     }
 
     /// Checks that every event occurred, because a fault that never occurs tests nothing.

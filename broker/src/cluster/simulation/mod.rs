@@ -13,11 +13,12 @@ mod ledger;
 mod limits;
 mod network;
 mod node;
+mod replication;
 mod runtime;
 mod shard;
+mod stream_tests;
 mod tests;
 pub(crate) mod thread;
-mod witness;
 mod world;
 
 pub(crate) use runtime::{

@@ -1,6 +1,7 @@
 //! The simulated network between nodes and clients. It delays, drops, duplicates and reorders
 //! messages, and its links fail in one or both directions. Peer messages use the encoding of
-//! `network/` and are handled by `rpc.rs`.
+//! `network/` and are handled by `rpc.rs`. Log entries travel over the ordered connections of
+//! `replication.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -12,39 +13,37 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::SnapshotMeta;
-use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
-};
-use openraft::{OptionalSend, Snapshot};
+use openraft::async_runtime::WatchReceiver;
 use qwerq_storage::store::Applied;
 use tokio::sync::oneshot;
 
 use super::connection::ClientPort;
 use super::ledger::Ledger;
-use super::runtime::{WORLD, dice, instant, sleep, spawn_on, up_to};
+use super::replication::{self, FollowerAnswers, LeaderRequests};
+use super::runtime::{WORLD, dice, sleep, spawn_on, up_to};
 use crate::cluster::link::NodeFlags;
 use crate::cluster::membership::rejoin;
 use crate::cluster::network::append;
 use crate::cluster::raft::apply_queue::ApplyQueue;
 use crate::cluster::raft::lease::{LeaderInfo, Lease};
-use crate::cluster::raft::log::{Log, next};
+use crate::cluster::raft::log::Log;
 use crate::cluster::raft::moment::Moment;
+use crate::cluster::raft::peer::Route;
 use crate::cluster::raft::record;
 use crate::cluster::raft::rpc;
 use crate::cluster::raft::snapshot::{self, Incoming};
+use crate::cluster::raft::stream::Connection;
 use crate::cluster::raft::transfer::{self, Notice, Transport};
-use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
+use crate::cluster::raft::types::{
+    AppendResponse, LogId, RaftHandle, Snapshot, SnapshotMeta, Vote, VoteRequest, VoteResponse,
+};
 use crate::cluster::time::{ClockReport, ClusterTime};
 use crate::files::DiskFiles;
-use crate::limits::LEADER_HEARTBEAT;
 
 /// The handles of a running node.
 #[derive(Clone)]
 pub(super) struct End {
-    pub(super) raft: openraft::Raft<Raft>,
+    pub(super) raft: RaftHandle,
     pub(super) log: Log<DiskFiles>,
     pub(super) lease: Arc<Lease>,
     pub(super) flags: Arc<NodeFlags>,
@@ -94,7 +93,7 @@ struct Inner {
     ends: BTreeMap<u64, End>,
 }
 
-type Reply<A> = Pin<Box<dyn Future<Output = Option<A>> + Send>>;
+pub(super) type Reply<A> = Pin<Box<dyn Future<Output = Option<A>> + Send>>;
 
 impl Net {
     pub(super) fn new(ledger: Ledger) -> Net {
@@ -194,7 +193,7 @@ impl Net {
     }
 
     /// Sends a request and returns the answer. Fails after a delay if either is lost.
-    async fn ask<Q, A>(
+    pub(super) async fn ask<Q, A>(
         &self,
         from: u64,
         to: u64,
@@ -250,14 +249,10 @@ impl Net {
                 continue;
             };
             for target in end.lease.members().into_keys().filter(|id| *id != node) {
-                let log = end.log.clone();
                 let lease = Arc::clone(&end.lease);
                 let time = Arc::clone(&end.time);
-                let mut peer = Peer { node, target, net: self.clone(), log, lease, time };
-                spawn_on(node, async move {
-                    let option = RPCOption::new(LEADER_HEARTBEAT);
-                    drop(peer.append_entries(rpc::heartbeat(vote), option).await);
-                });
+                let route = SimRoute { node, target, net: self.clone(), lease, time };
+                spawn_on(node, route.send_heartbeat(vote));
             }
         }
     }
@@ -299,56 +294,48 @@ fn answer_elect(end: End, (): ()) -> Reply<()> {
     })
 }
 
-/// Creates openraft's connections.
-pub(super) struct Dialler {
+/// The way from one node to another.
+#[derive(Clone)]
+pub(super) struct SimRoute {
     pub(super) node: u64,
+    pub(super) target: u64,
     pub(super) net: Net,
-    pub(super) log: Log<DiskFiles>,
     pub(super) lease: Arc<Lease>,
     pub(super) time: Arc<ClusterTime>,
 }
 
-impl RaftNetworkFactory<Raft> for Dialler {
-    type Network = Peer;
+impl SimRoute {
+    pub(super) fn sends<T>(&self, sent: T) -> FromLeader<T> {
+        let led = self.lease.led(Moment::now());
+        FromLeader { led, clock: self.time.report(), net: self.net.clone(), sent }
+    }
 
-    async fn new_client(&mut self, target: u64, _: &Address) -> Peer {
-        Peer {
-            node: self.node,
-            target,
-            net: self.net.clone(),
-            log: self.log.clone(),
-            lease: Arc::clone(&self.lease),
-            time: Arc::clone(&self.time),
+    /// Records what the answer to a request that was sent at `sent` tells about its node.
+    pub(super) fn note(&self, answer: &Appended, sent: Moment) {
+        self.time.note(self.target, Some(answer.clock));
+        self.lease.note_low_disk(self.target, answer.is_low, sent);
+    }
+
+    async fn send_heartbeat(self, vote: Vote) {
+        let request = self.sends(Bytes::from(append::encode(&rpc::heartbeat(vote)).concat()));
+        let sent = Moment::now();
+        if let Ok(answer) = self.net.ask(self.node, self.target, request, answer_append).await {
+            self.note(&answer, sent);
+            rpc::appended(&self.lease, vote.leader_id.term, self.target, sent, answer.response);
         }
     }
 }
 
-/// Another node.
-pub(super) struct Peer {
-    node: u64,
-    target: u64,
-    net: Net,
-    log: Log<DiskFiles>,
-    lease: Arc<Lease>,
-    time: Arc<ClusterTime>,
-}
-
-impl Peer {
-    fn sends<T>(&self, sent: T) -> FromLeader<T> {
-        let led = self.lease.led(Moment::now());
-        FromLeader { led, clock: self.time.report(), net: self.net.clone(), sent }
-    }
-}
-
-type Failure = RPCError<u64, Address, RaftError<u64>>;
-
-fn failed(error: &io::Error) -> Failure {
-    RPCError::Unreachable(Unreachable::new(error))
+/// The answer to AppendEntries.
+pub(super) struct Appended {
+    pub(super) response: AppendResponse,
+    is_low: bool,
+    clock: ClockReport,
 }
 
 /// A leader's request, with the data of its handshake and its clocks.
 #[derive(Clone)]
-struct FromLeader<T> {
+pub(super) struct FromLeader<T> {
     led: LeaderInfo,
     clock: ClockReport,
     net: Net,
@@ -367,11 +354,8 @@ impl<T> FromLeader<T> {
     }
 }
 
-/// Handles AppendEntries. Returns the response, whether the node's disk is low, and its clocks.
-fn answer_append(
-    end: End,
-    request: FromLeader<Bytes>,
-) -> Reply<(AppendEntriesResponse<u64>, bool, ClockReport)> {
+/// Handles AppendEntries.
+pub(super) fn answer_append(end: End, request: FromLeader<Bytes>) -> Reply<Appended> {
     Box::pin(async move {
         request.let_learn(&end).await?;
         let leader_clock = request.clock;
@@ -381,11 +365,12 @@ fn answer_append(
             end.time.follow(leader_clock);
         }
         let response = rpc::append(&end.raft, &end.log, &end.flags, request, timeout).await.ok()?;
-        Some((response, end.flags.low.load(Ordering::Acquire), end.time.report()))
+        let is_low = end.flags.low.load(Ordering::Acquire);
+        Some(Appended { response, is_low, clock: end.time.report() })
     })
 }
 
-fn answer_vote(end: End, request: VoteRequest<u64>) -> Reply<VoteResponse<u64>> {
+fn answer_vote(end: End, request: VoteRequest) -> Reply<VoteResponse> {
     Box::pin(
         async move { rpc::vote(&end.raft, &end.log, &end.flags, &end.lease, request).await.ok() },
     )
@@ -399,7 +384,7 @@ fn answer_pre_vote(end: End, (from, last): (u64, Option<LogId>)) -> Reply<bool> 
 #[derive(Clone)]
 struct SentSnapshot {
     vote: Vote,
-    meta: SnapshotMeta<u64, Address>,
+    meta: SnapshotMeta,
     chunks: Arc<Vec<Vec<u8>>>,
 }
 
@@ -408,7 +393,7 @@ fn answer_snapshot(end: End, request: FromLeader<SentSnapshot>) -> Reply<Vote> {
     Box::pin(async move {
         request.let_learn(&end).await?;
         let sent_snapshot = request.sent;
-        let vote = end.raft.metrics().borrow().vote;
+        let vote = end.raft.metrics().borrow_watched().vote;
         let last = sent_snapshot.meta.last_log_id.expect("a snapshot of something");
         let wanted = sent_snapshot.vote >= vote && !end.log.holds(last).await.ok()?;
         if !wanted || end.flags.replaced.load(Ordering::Acquire) {
@@ -433,75 +418,31 @@ fn answer_snapshot(end: End, request: FromLeader<SentSnapshot>) -> Reply<Vote> {
     })
 }
 
-impl RaftNetwork<Raft> for Peer {
-    async fn append_entries(
-        &mut self,
-        mut request: AppendEntriesRequest<Raft>,
-        _: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, Failure> {
-        if self.lease.is_renewal_paused() {
-            return Err(failed(&io::Error::other("this node's disk hangs")));
-        }
-        request.leader_commit = rpc::committed(&self.log, request.leader_commit);
-        let bytes = append::encode(&request).concat();
-        let sent = Moment::now();
-        let request_bytes = self.sends(Bytes::from(bytes));
-        let answered = self.net.ask(self.node, self.target, request_bytes, answer_append).await;
-        let (response, is_low, clock) = answered.map_err(|error| failed(&error))?;
-        self.time.note(self.target, Some(clock));
-        self.lease.note_low_disk(self.target, is_low, sent);
-        rpc::appended(&self.lease, request.vote.leader_id.term, self.target, sent, &response);
-        Ok(response)
+impl Route for SimRoute {
+    type Requests = LeaderRequests;
+    type Answers = FollowerAnswers;
+
+    async fn connect(&self) -> io::Result<Connection<LeaderRequests, FollowerAnswers>> {
+        replication::connect(self).await
     }
 
-    async fn vote(
-        &mut self,
-        request: VoteRequest<u64>,
-        _: RPCOption,
-    ) -> Result<VoteResponse<u64>, Failure> {
-        self.net
-            .ask(self.node, self.target, request, answer_vote)
-            .await
-            .map_err(|error| failed(&error))
+    async fn vote(&self, request: VoteRequest) -> io::Result<VoteResponse> {
+        self.net.ask(self.node, self.target, request, answer_vote).await
     }
 
-    async fn full_snapshot(
-        &mut self,
-        vote: Vote,
-        snapshot: Snapshot<Raft>,
-        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-        _: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<Raft, Fatal<u64>>> {
+    async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> io::Result<Vote> {
+        let Snapshot { meta, snapshot } = snapshot;
         let mut chunks = Vec::new();
-        snapshot::each_chunk(&snapshot.snapshot, |chunk| {
+        snapshot::each_chunk(&snapshot, |chunk| {
             chunks.push(chunk.expect("the store can be read"));
             true
         });
+        drop(snapshot);
         self.net.ledger.note(
             self.node,
-            format!(
-                "sends node {} a snapshot through {:?}",
-                self.target, snapshot.meta.last_log_id
-            ),
+            format!("sends node {} a snapshot through {:?}", self.target, meta.last_log_id),
         );
-        let sent_snapshot = SentSnapshot { vote, meta: snapshot.meta, chunks: Arc::new(chunks) };
-        drop(snapshot.snapshot);
-        self.log
-            .lagging_nodes()
-            .snapshot_started(self.target, next(sent_snapshot.meta.last_log_id).saturating_sub(1));
-        let outcome = tokio::select! {
-            biased;
-            closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.net.ask(self.node, self.target, self.sends(sent_snapshot), answer_snapshot) => match sent {
-                Ok(vote) => Ok(SnapshotResponse::new(vote)),
-                Err(error) => Err(StreamingError::Unreachable(Unreachable::new(&error))),
-            },
-        };
-        self.log.lagging_nodes().snapshot_ended(self.target, outcome.is_ok(), instant());
-        outcome
-    }
-
-    fn backoff(&self) -> Backoff {
-        Backoff::new((0..).map(|round: u32| Duration::from_millis(25 << round.min(4))))
+        let sent = self.sends(SentSnapshot { vote, meta, chunks: Arc::new(chunks) });
+        self.net.ask(self.node, self.target, sent, answer_snapshot).await
     }
 }

@@ -8,25 +8,29 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use qwerq_storage::journal::{self, Journal, JournalError};
+use bytes::Bytes;
+use openraft::async_runtime::WatchReceiver;
+use qwerq_storage::journal::{self, Journal, JournalError, PipelinedSync};
 use qwerq_storage::store::{Applied, Capacity, Store, StoreOptions};
 
 use super::connection::ClientPort;
-use super::network::{Dialler, End, Net};
-use super::runtime::{dice, on_node, ring, sleep, spawn_on, up_to, wall_offset};
+use super::network::{End, Net, SimRoute};
+use super::runtime::{dice, on_node, random_duration, ring, sleep, spawn_on, up_to, wall_offset};
 use super::shard::{Shown, Watched, checkpoint, deps, found, generation};
-use super::witness::Witness;
 use crate::cluster::link::{Link, NodeFlags};
 use crate::cluster::raft::applied_state::AppliedState;
-use crate::cluster::raft::apply_queue::ApplyQueue;
+use crate::cluster::raft::apply_queue::{ApplyQueue, Committed, Content};
 use crate::cluster::raft::election;
 use crate::cluster::raft::election_timeout::ElectionTimeout;
 use crate::cluster::raft::hard_state::HardState;
 use crate::cluster::raft::lease::Lease;
 use crate::cluster::raft::log::{ManualWriter, Synced, next};
+use crate::cluster::raft::peer::Peers;
 use crate::cluster::raft::record;
 use crate::cluster::raft::state_machine::StateMachine;
-use crate::cluster::raft::types::{Address, LogId, Membership, Raft, StoredMembership, config};
+use crate::cluster::raft::types::{
+    Address, LogId, Membership, RaftHandle, StoredMembership, config,
+};
 use crate::cluster::raft::watch::Watch;
 use crate::cluster::time::{ClusterTime, WallOffset};
 use crate::files::rng::Rng;
@@ -81,10 +85,16 @@ pub(super) struct Node {
     pub(super) up: Option<Up>,
 }
 
+type NumberedSync = (u64, PipelinedSync<<DiskFiles as Files>::File>);
+
 /// The parts of a running node.
 pub(super) struct Up {
     writer: Arc<Mutex<ManualWriter<DiskFiles>>>,
     busy: Arc<Mutex<bool>>,
+    /// Whether the log overlaps its syncs. It changes now and then.
+    overlaps: bool,
+    /// The overlapped syncs that have not begun.
+    syncs: Arc<Mutex<Vec<NumberedSync>>>,
     flags: Arc<NodeFlags>,
     shown: Arc<Mutex<Shown>>,
     store: Arc<Store>,
@@ -130,7 +140,7 @@ impl Node {
     pub(super) fn found(&mut self, members: &BTreeSet<u64>) {
         let last = record::log_id(0, FOUNDING.index);
         let nodes: BTreeMap<u64, Address> = members.iter().map(|id| (*id, address(*id))).collect();
-        let membership = Membership::new(vec![members.clone()], nodes);
+        let membership = Membership::from(nodes);
         let applied_state = AppliedState {
             last: Some(last),
             membership: StoredMembership::new(Some(last), membership),
@@ -248,16 +258,24 @@ impl Node {
         });
         let shown = Arc::new(Mutex::new(Shown::default()));
         store.simulate_room(room(self.is_low));
-        let machine = StateMachine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
-        let machine = Witness { node: self.id, ledger: self.net.ledger.clone(), machine };
+        let mut machine = StateMachine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
+        machine.witness = Box::new({
+            let (node, ledger) = (self.id, self.net.ledger.clone());
+            move |Committed { log_id, content }| match content {
+                Content::Turn(bytes, _) => ledger.applies(node, *log_id, bytes),
+                _ => ledger.applies(node, *log_id, &Bytes::new()),
+            }
+        });
         let deps = deps(self.id, &self.dir, to_shard, self.net.ledger.has_limits());
-        let dialler = Dialler {
+        let to_itself = SimRoute {
             node: self.id,
+            target: self.id,
             net: self.net.clone(),
-            log: log.clone(),
             lease: Arc::clone(&lease),
             time: Arc::clone(&time),
         };
+        let route = move |target, _: &Address| SimRoute { target, ..to_itself.clone() };
+        let peers = Peers { log: log.clone(), lease: Arc::clone(&lease), route };
         self.net.ledger.note(
             self.id,
             format!(
@@ -268,6 +286,8 @@ impl Node {
         let up = Up {
             writer: Arc::new(Mutex::new(writer)),
             busy: Arc::default(),
+            overlaps: dice(|rng| rng.percent(70)),
+            syncs: Arc::default(),
             flags: Arc::clone(&flags),
             shown: Arc::clone(&shown),
             store: Arc::clone(&store),
@@ -278,8 +298,7 @@ impl Node {
         let incoming = self.dir.join("incoming");
         spawn_on(id, async move {
             let settings = Arc::new(config("simulated"));
-            let raft = match openraft::Raft::new(id, settings, dialler, log.clone(), machine).await
-            {
+            let raft = match openraft::Raft::new(id, settings, peers, log.clone(), machine).await {
                 Ok(raft) => raft,
                 Err(error) => {
                     net.ledger.note(id, format!("does not start: {error}"));
@@ -354,7 +373,6 @@ impl Node {
                 time,
                 applied_state,
                 segment: 0,
-                answers: Vec::new(),
                 stop: None,
                 thread: None,
             };
@@ -429,26 +447,45 @@ impl Node {
         true
     }
 
-    /// Starts the next disk write, if one is queued.
-    pub(super) fn serve_disk(&self) {
-        let Some(up) = &self.up else { return };
+    /// Starts the next disk write if one is queued, and the syncs of earlier ones.
+    pub(super) fn serve_disk(&mut self) {
+        let (id, slow, latency) = (self.id, self.slow, self.latency);
+        let Some(up) = self.up.as_mut().filter(|_| !self.hangs) else { return };
+        let sync_time = || {
+            let stalls = dice(|rng| rng.percent(2));
+            latency + if slow { up_to(50, 700) } else { up_to(0, if stalls { 150 } else { 3 }) }
+        };
+
+        for (number, sync) in up.syncs.lock().unwrap().drain(..) {
+            self.net.ledger.count(|covered| &mut covered.overlapped_syncs);
+            let writer = Arc::clone(&up.writer);
+            let takes = sync_time();
+            // A simulated sync covers all writes so far, so later ones must have time to follow.
+            let covers = random_duration(takes);
+            spawn_on(id, async move {
+                sleep(covers).await;
+                let outcome = sync.run();
+                sleep(takes.saturating_sub(covers)).await;
+                writer.lock().unwrap().note_sync((number, outcome));
+            });
+        }
+
         let mut busy = up.busy.lock().unwrap();
-        if self.hangs || *busy || !up.writer.lock().unwrap().has_work() {
+        let overlaps = up.overlaps;
+        if *busy || !up.writer.lock().unwrap().has_work(overlaps) {
             return;
         }
 
         *busy = true;
+        up.overlaps ^= dice(|rng| rng.percent(2));
+        let only_writes = overlaps && up.writer.lock().unwrap().appends_next();
+        let takes = if only_writes { up_to(0, 1) } else { sync_time() };
         let writer = Arc::clone(&up.writer);
         let busy = Arc::clone(&up.busy);
-        let stalls = dice(|rng| rng.percent(2));
-        let takes = match self.slow {
-            true => up_to(50, 700),
-            false => up_to(0, if stalls { 150 } else { 3 }),
-        };
-        let takes = takes + self.latency;
-        spawn_on(self.id, async move {
+        let syncs = Arc::clone(&up.syncs);
+        spawn_on(id, async move {
             sleep(takes).await;
-            writer.lock().unwrap().work();
+            syncs.lock().unwrap().extend(writer.lock().unwrap().work(overlaps));
             *busy.lock().unwrap() = false;
         });
     }
@@ -501,7 +538,7 @@ impl Node {
 }
 
 /// Counts purges.
-async fn observe(net: Net, raft: openraft::Raft<Raft>) {
+async fn observe(net: Net, raft: RaftHandle) {
     let mut metrics = raft.metrics();
     let mut purged = None;
     loop {

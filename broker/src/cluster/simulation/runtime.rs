@@ -7,6 +7,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::pin::Pin;
@@ -14,7 +15,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
+use openraft::{AsyncRuntime, OptionalSend};
+use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioWatch};
 use tokio::sync::{Notify, oneshot};
 
 use crate::files::rng::Rng;
@@ -338,6 +340,14 @@ impl openraft::Instant for Instant {
         // openraft's storage test suite also reads the clock, outside any simulation.
         Instant(shown().map_or(0, nanos))
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Instant> {
+        self.0.checked_add(nanos(duration)).map(Instant)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Instant> {
+        self.0.checked_sub(nanos(duration)).map(Instant)
+    }
 }
 
 fn nanos(duration: Duration) -> u64 {
@@ -398,6 +408,9 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        if self.deadline == 0 {
+            return Poll::Ready(());
+        }
         with(|executor| {
             if executor.local(self.node, executor.now) >= self.deadline {
                 return Poll::Ready(());
@@ -489,30 +502,28 @@ pub(crate) fn random_duration(most: Duration) -> Duration {
 /// The seeded random generator, for openraft.
 pub(crate) struct Dice;
 
-impl rand_core_06::RngCore for Dice {
-    fn next_u32(&mut self) -> u32 {
-        u32::try_from(self.next_u64() >> 32).expect("32 bits")
+impl rand::TryRng for Dice {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok(u32::try_from(self.try_next_u64()? >> 32).expect("32 bits"))
     }
 
-    fn next_u64(&mut self) -> u64 {
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
         // openraft's storage test suite runs outside any simulation.
-        random().unwrap_or(4)
+        Ok(random().unwrap_or(4))
     }
 
-    fn fill_bytes(&mut self, bytes: &mut [u8]) {
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
         for byte in bytes {
-            *byte = self.next_u64().to_le_bytes()[0];
+            *byte = self.try_next_u64()?.to_le_bytes()[0];
         }
-    }
-
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), rand_core_06::Error> {
-        self.fill_bytes(bytes);
         Ok(())
     }
 }
 
 /// The simulation's runtime for openraft.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct Runtime;
 
 impl AsyncRuntime for Runtime {
@@ -523,9 +534,18 @@ impl AsyncRuntime for Runtime {
     type TimeoutError = Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = Timeout<T>;
     type ThreadLocalRng = Dice;
-    type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
-    type OneshotReceiver<T: OptionalSend> = oneshot::Receiver<T>;
-    type OneshotReceiverError = oneshot::error::RecvError;
+    type Mpsc = TokioMpsc;
+    type Watch = TokioWatch;
+    type Oneshot = TokioOneshot;
+    type Mutex<T: OptionalSend + 'static> = TokioMutex<T>;
+
+    fn new(_: usize) -> Runtime {
+        Runtime
+    }
+
+    fn block_on<F: Future<Output = T>, T>(&mut self, _: F) -> T {
+        unreachable!("the world runs the executor")
+    }
 
     fn spawn<T>(future: T) -> Outcome<T::Output>
     where
@@ -540,7 +560,9 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep(duration: Duration) -> Sleep {
-        sleep(duration)
+        // openraft's storage test suite runs outside any simulation. It sleeps for stores that work
+        // in the background, which ours does not.
+        if is_here() { sleep(duration) } else { Sleep { node: WORLD, deadline: 0, timer: None } }
     }
 
     fn sleep_until(deadline: Instant) -> Sleep {
@@ -567,10 +589,6 @@ impl AsyncRuntime for Runtime {
 
     fn thread_rng() -> Dice {
         Dice
-    }
-
-    fn oneshot<T: OptionalSend>() -> (Self::OneshotSender<T>, oneshot::Receiver<T>) {
-        TokioRuntime::oneshot()
     }
 }
 

@@ -2,16 +2,21 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::pin::pin;
 
-use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use futures_util::FutureExt;
+use openraft::storage::{IOFlushed, RaftLogStorage, RaftLogStorageExt};
 use openraft::{EntryPayload, LogState, RaftLogReader};
+use qwerq_storage::journal::{self, Applied, Journal};
 use qwerq_storage::store::{Location, Payloads};
 
 use super::{home, keep_purged_record, open_log, run};
-use crate::cluster::raft::log::Log;
+use crate::cluster::raft::hard_state::HardState;
+use crate::cluster::raft::log::{Log, ManualWriter};
 use crate::cluster::raft::record;
 use crate::cluster::raft::types::{Entry, LogId, Turn, Vote};
 use crate::files::DiskFiles;
+use crate::files::sim::SimFiles;
 
 type TestLog = Log<DiskFiles>;
 
@@ -44,11 +49,7 @@ async fn held(log: &mut TestLog) -> Vec<(u64, u64)> {
 
 /// Purges the log, and saves the record that a checkpoint would store.
 async fn purge(path: &Path, log: &mut TestLog, term: u64, index: u64) {
-    let kept = log.journal_applied(index + 1).unwrap_or(qwerq_storage::store::Applied {
-        term,
-        index: index + 1,
-        crc: 0,
-    });
+    let kept = log.journal_applied(index + 1).unwrap_or(Applied { term, index: index + 1, crc: 0 });
     keep_purged_record(path, kept);
     log.checkpointed(index + 1, BTreeSet::new());
     log.purge(raft_id(term, index)).await.unwrap();
@@ -95,7 +96,7 @@ fn a_truncation_survives_a_restart_with_what_was_appended_after_it() {
     after_restart(
         async |_, log| {
             append(log, 1, 0..10).await;
-            log.truncate(raft_id(1, 4)).await.unwrap();
+            log.truncate_after(Some(raft_id(1, 3))).await.unwrap();
             append(log, 2, 4..6).await;
         },
         async |log| {
@@ -205,23 +206,33 @@ fn read_spans_the_files_and_the_cache() {
 }
 
 #[test]
-fn leaders_commit_index_is_limited_to_synced_entries() {
-    let home = home();
+fn overlapped_batch_is_reported_only_after_all_earlier_ones() {
+    let files = || DiskFiles::from(SimFiles::new(1));
+    let options = journal::Options { segment_bytes: 64 * 1024, ..journal::Options::new(1) };
+    let journal = Journal::open(files(), options, Applied::default(), &mut |_| Ok(())).unwrap();
+    let (mut log, mut writer) = ManualWriter::open(journal, files(), HardState::new(1), None, 0);
     run(async {
-        let mut log = open_log(home.path());
-        log.save_vote(&Vote::new_committed(3, 1)).await.unwrap();
-        let entry = Entry { log_id: raft_id(3, 0), payload: EntryPayload::Blank };
-        log.blocking_append([entry]).await.unwrap();
-        // The append returns before the sync. The commit index for followers must wait for the
-        // sync.
-        log.synced()
-            .wait_for(|synced| {
-                *synced == crate::cluster::raft::log::Synced::Through(Some(raft_id(3, 0)))
-            })
-            .await
-            .unwrap();
-        assert_eq!(log.at_most_synced(Some(raft_id(3, 0))), Some(raft_id(3, 0)));
-        assert_eq!(log.at_most_synced(Some(raft_id(3, 9))), Some(raft_id(3, 0)));
-        log.stop();
+        let mut syncs = Vec::new();
+        for index in 0..3 {
+            let entry = Entry { log_id: raft_id(1, index), payload: EntryPayload::Blank };
+            log.append([entry], IOFlushed::noop()).await.unwrap();
+            syncs.extend(writer.work(true));
+        }
+        assert_eq!(syncs.len(), 3, "no batch waits for an earlier sync");
+
+        let mut voter = log.clone();
+        let vote = Vote::new(2, 3);
+        let mut saved = pin!(voter.save_vote(&vote));
+        assert!(saved.as_mut().now_or_never().is_none());
+
+        // The second sync finishes first, and the third last.
+        syncs.swap(0, 1);
+        for ((number, sync), through) in syncs.into_iter().zip([None, Some(1), Some(2)]) {
+            assert!(!writer.has_work(true), "the vote waits for all syncs");
+            writer.note_sync((number, sync.run()));
+            assert_eq!(log.at_most_synced(log.last()), through.map(|index| raft_id(1, index)));
+        }
+        writer.work(true);
+        saved.await.unwrap();
     });
 }

@@ -19,7 +19,7 @@ fn survivor(path: &Path) {
     let applied = Applied { term: 3, index: 40, crc: 0 };
     let last = Some(log_id(applied.term, applied.index));
     let nodes: BTreeMap<u64, Address> = (1..=3).map(|id| (id, Address::default())).collect();
-    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
+    let membership = Membership::from(nodes);
     let applied_state = AppliedState { last, membership: StoredMembership::new(last, membership) };
     let store = Store::open(&path.join("store"), StoreOptions::default()).unwrap();
     store

@@ -2,15 +2,17 @@
 //! checkpoints each committed entry. Snapshots are installed as in `network/` and
 //! `bootstrap/data_dir.rs`, but without sockets.
 
+use std::io;
 use std::sync::Arc;
 
-use openraft::storage::RaftStateMachine;
-use openraft::testing::{StoreBuilder, Suite};
-use openraft::{OptionalSend, SnapshotMeta};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{OptionalSend, StorageError};
 use qwerq_storage::store::{Applied, Checkpoint, NoJournal, Store, StoreOptions};
 use tempfile::TempDir;
 
-use super::{home, open_log};
+use super::{home, open_log, run};
 use crate::cluster::raft::applied_state::AppliedState;
 use crate::cluster::raft::apply_queue::{ApplyQueue, Content};
 use crate::cluster::raft::log::Log;
@@ -18,7 +20,7 @@ use crate::cluster::raft::record::journal_index;
 use crate::cluster::raft::snapshot::{self, Incoming};
 use crate::cluster::raft::state_machine::{Builder, StateMachine};
 use crate::cluster::raft::types::{
-    Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership,
+    LogId, Raft, Snapshot, SnapshotData, SnapshotMeta, StoredMembership,
 };
 use crate::files::DiskFiles;
 
@@ -26,7 +28,7 @@ struct Adapters;
 
 /// The real state machine, with a fake shard that checkpoints each entry at once.
 struct FakeShard {
-    machine: StateMachine<DiskFiles>,
+    machine: StateMachine,
     log: Log<DiskFiles>,
     queue: Arc<ApplyQueue>,
     store: Arc<Store>,
@@ -61,23 +63,23 @@ impl FakeShard {
 }
 
 impl RaftStateMachine<Raft> for FakeShard {
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         self.machine.applied_state().await
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<()>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<Raft>>> + Unpin + OptionalSend,
     {
-        let entries: Vec<Entry> = entries.into_iter().collect();
+        let entries: Vec<_> = entries.try_collect().await?;
         // The suite applies entries that it has not appended.
-        if let Some(last) = entries.last() {
+        if let Some((last, _)) = entries.last() {
             self.log.pretend_synced(last.log_id);
         }
-        let replies = self.machine.apply(entries).await?;
+        self.machine.apply(stream::iter(entries).map(Ok)).await?;
         while let Some(committed) = self.queue.take() {
             self.applied_state.last = Some(committed.log_id);
             if let Content::Membership(membership) = committed.content {
@@ -85,27 +87,23 @@ impl RaftStateMachine<Raft> for FakeShard {
             }
         }
         self.checkpoint();
-        Ok(replies)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         self.machine.get_snapshot_builder().await
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotData>, StorageError> {
-        Ok(Box::new(SnapshotData(self.store.snapshot().unwrap())))
-    }
-
     async fn install_snapshot(
         &mut self,
-        meta: &SnapshotMeta<u64, Address>,
-        snapshot: Box<SnapshotData>,
-    ) -> Result<(), StorageError> {
+        meta: &SnapshotMeta,
+        snapshot: SnapshotData,
+    ) -> io::Result<()> {
         self.installed += 1;
         let path = self.directory.path().join(format!("installed-{}", self.installed));
         std::fs::create_dir(&path).unwrap();
         let mut incoming = Incoming::begin(&path).unwrap();
-        let mut chunks = snapshot::read(*snapshot);
+        let mut chunks = snapshot::read(snapshot);
         while let Some(chunk) = chunks.recv().await {
             incoming.add(&chunk.unwrap()).unwrap();
         }
@@ -121,15 +119,13 @@ impl RaftStateMachine<Raft> for FakeShard {
         Ok(())
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<openraft::Snapshot<Raft>>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         self.machine.get_current_snapshot().await
     }
 }
 
 impl StoreBuilder<Raft, Log<DiskFiles>, FakeShard, TempDir> for Adapters {
-    async fn build(&self) -> Result<(TempDir, Log<DiskFiles>, FakeShard), StorageError> {
+    async fn build(&self) -> Result<(TempDir, Log<DiskFiles>, FakeShard), StorageError<Raft>> {
         let log_home = home();
         let store_home = home();
         let log = open_log(log_home.path());
@@ -141,5 +137,5 @@ impl StoreBuilder<Raft, Log<DiskFiles>, FakeShard, TempDir> for Adapters {
 
 #[test]
 fn openrafts_storage_suite_passes_over_the_journal_and_the_store() {
-    Suite::test_all(Adapters).unwrap();
+    run(async { Suite::test_all(Adapters).await.unwrap() });
 }

@@ -110,6 +110,26 @@ impl Shard {
         if self.in_cluster.is_none() {
             return Ok(false);
         }
+        let has_arrived = self.take_replicated()?;
+        self.interruption()?;
+        if let Some((_, since)) = self.leader.pipeline.oldest_proposal() {
+            self.check_proposal_timeout(since)?;
+        }
+        Ok(has_arrived)
+    }
+
+    /// Applies the entries that were committed since a leader's turn began, so that their clients
+    /// can prepare their next messages while the turn continues.
+    pub(super) fn take_replicated_in_turn(&mut self) -> Result<(), Fault> {
+        if self.in_cluster.is_some() && !self.is_follower() && self.take_replicated()? {
+            self.sessions.flush();
+        }
+        Ok(())
+    }
+
+    /// Checks the lease and applies the committed entries. Returns whether they included batches of
+    /// this leader.
+    fn take_replicated(&mut self) -> Result<bool, Fault> {
         self.confirm_leadership()?;
         let mut has_arrived = false;
         while let Some(entry) = self.link().take() {
@@ -126,11 +146,6 @@ impl Shard {
                 }
                 None => self.apply_foreign(&entry)?,
             }
-        }
-
-        self.interruption()?;
-        if let Some((_, since)) = self.leader.pipeline.oldest_proposal() {
-            self.check_proposal_timeout(since)?;
         }
         Ok(has_arrived)
     }
@@ -242,7 +257,7 @@ impl Shard {
     fn seek_leadership(&mut self) {
         let epoch = self.state.epoch() + 1;
         let Some(in_cluster) = self.in_cluster.as_mut() else { return };
-        let term = in_cluster.link.leads().filter(|term| in_cluster.link.may_serve(*term));
+        let term = in_cluster.link.leads().filter(|term| in_cluster.link.may_begin(*term));
         let Some((term, serial)) = in_cluster.leadership.seeks(term, runtime::now()) else {
             return;
         };

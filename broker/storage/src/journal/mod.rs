@@ -35,6 +35,7 @@ mod segment;
 mod slow;
 mod spare;
 mod sync;
+mod sync_threads;
 mod torn_tail;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -57,6 +58,7 @@ pub use recovery::refusal;
 pub use salvage::{Flaw, Salvage, Salvaged, store_of};
 pub use spare::{Spare, SpareJob};
 pub use sync::{SyncJob, Synced, Syncer};
+pub use sync_threads::{SYNC_THREADS, SyncOutcome, SyncThreads};
 pub use torn_tail::TornTail;
 
 use batch::BatchPlacement;

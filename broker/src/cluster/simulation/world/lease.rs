@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
 use qwerq_proto::wire;
 
 use super::{WORLD, World, rpc, runtime, spawn_on};
@@ -92,7 +93,7 @@ fn a_follower_keeps_its_promise_when_an_earlier_resignation_arrives_late() {
     while_the_lease_holds(|world, at| {
         let id = world.nodes[at].id;
         let end = world.net.end(id).expect("the node runs");
-        let term = end.raft.metrics().borrow().current_term - 1;
+        let term = end.raft.metrics().borrow_watched().current_term - 1;
         let notice = Notice { term, successor: id, has_resigned: true };
         runtime::on_node(id, || transfer::receive(&end.log, &end.flags, notice));
         tell_to_elect(world, at);

@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use openraft::async_runtime::WatchReceiver;
+
 use super::clients::Clients;
 use super::ledger::{Covered, Ledger};
 use super::network::{Net, NetworkFaults};
@@ -711,7 +713,7 @@ impl World {
     fn voters(&self, id: u64) -> Vec<u64> {
         let Some(end) = self.net.end(id) else { return Vec::new() };
         let metrics = end.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().voter_ids().collect()
     }
 
@@ -744,7 +746,7 @@ impl World {
         let leader = self.nodes.iter().find(|node| node.shown().serving.is_some())?;
         let end = self.net.end(leader.id)?;
         let metrics = end.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         Some(metrics.membership_config.membership().nodes().map(|(id, _)| *id).collect())
     }
 

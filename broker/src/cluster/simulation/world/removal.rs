@@ -77,3 +77,26 @@ fn a_node_that_is_elected_during_its_removal_stays_and_can_remove_another() {
 fn an_interrupted_removal_can_be_repeated_at_the_next_leader() {
     after_an_interrupted_removal(|leaving, other| (other, leaving));
 }
+
+/// Such a membership would make openraft drop proposals until that node answers, and accept the
+/// later ones.
+#[test]
+fn a_removal_is_refused_if_the_remaining_voters_have_never_answered_the_leader() {
+    let _ending = runtime::begin(0);
+    let mut world = World::of(3, false, false, false);
+    world.recover();
+    let silent = world.await_healthy_leader();
+    world.nodes.iter_mut().find(|node| node.id == silent).expect("it is a member").crash(false);
+    world.pass(10 * A_MOMENT);
+    let leader = world.nodes[world.leader().expect("another node is elected")].id;
+    let follower = (1..=3).find(|id| ![silent, leader].contains(id)).expect("there are three");
+
+    world.remove(leader, follower);
+    assert_eq!(world.voters(leader), [1, 2, 3]);
+    assert!(voters::unsettled(&world.net.end(leader).expect("the node runs").raft).is_none());
+    world.recover();
+    world.check();
+    for node in &mut world.nodes {
+        node.crash(false);
+    }
+}

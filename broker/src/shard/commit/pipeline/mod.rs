@@ -11,16 +11,17 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use qwerq_core::SessionId;
 use qwerq_proto::Opcode;
-use qwerq_storage::journal::{Appended, JournalError, PipelinedSyncDone};
-use qwerq_storage::system::set_time_slice;
+use qwerq_storage::journal::{
+    Appended, JournalError, PipelinedSyncDone, SYNC_THREADS, SyncOutcome, SyncThreads,
+};
 
 use crate::config::{Commits, Durability};
+use crate::files::{DiskFiles, Files};
 use crate::runtime;
 use crate::traces::Span;
 
@@ -31,15 +32,18 @@ use crate::shard::replication::CommittedAt;
 use crate::shard::waiting::Reason;
 use crate::shard::{Fault, Shard};
 
-/// The maximum number of batches in flight.
-const IN_FLIGHT_MAX: usize = 16;
+/// The maximum number of batches in flight on a single broker.
+const IN_FLIGHT_MAX: usize = SYNC_THREADS;
 
-/// The maximum on a fast disk, where more would only mean smaller batches and more syncs.
+/// The maximum in a cluster, where a proposal occupies no thread. At [`SPACING_MAX`] it lasts for a
+/// second, so that the shard keeps serving during slow commits.
+const PROPOSALS_MAX: usize = 1_024;
+
+/// The maximum for fast commits, where more would only mean smaller batches and more syncs.
 const IN_FLIGHT_FAST_MAX: usize = 2;
 
-/// The minimum number of messages and settlements for which another thread syncs a batch on a fast
-/// disk. For fewer, the two thread switches take longer than the work that the shard could do
-/// meanwhile.
+/// The minimum number of messages and settlements for which the shard continues during a fast
+/// commit. For fewer, the two thread switches take longer than the work that it could do meanwhile.
 const WORK_MIN: u64 = 16;
 
 /// The minimum in lockstep, when all clients wait for each commit and the shard would have nothing
@@ -52,10 +56,6 @@ const LOCKSTEP_TURNS: u32 = 4;
 /// The number of bytes in a batch that count as the work of one message.
 const WORK_BYTES: usize = 4 << 10;
 
-/// The time slice of the sync threads. It is short, so that they are scheduled on a busy core as
-/// soon as the disk has finished.
-const SYNC_SLICE: Duration = Duration::from_micros(100);
-
 /// Batches are submitted at least the mean commit time divided by this value apart, so that the
 /// next batch never waits for the oldest.
 const SPACING_DIVISOR: u32 = 16;
@@ -66,7 +66,7 @@ const SPACING_MAX: Duration = Duration::from_millis(1);
 /// The minimum number of new messages for which a batch is submitted although more have arrived.
 const MESSAGES_MIN: u64 = 64;
 
-/// The same limit for fast commits and for a cluster: half of a client's default window.
+/// The same limit for fast commits: half of a client's default window.
 const HALF_WINDOW: u64 = 512;
 
 /// An extra fast commit pays off once the turn has worked for the mean commit time divided by this
@@ -133,36 +133,23 @@ impl InFlight {
     }
 }
 
-/// Threads that sync batches.
+/// The threads that sync batches, and their results.
 struct Syncers {
-    /// One sender per thread. Batches are assigned round-robin.
-    jobs: Vec<Sender<(u64, PendingSync)>>,
-    outcomes: Receiver<(u64, Result<PipelinedSyncDone, JournalError>)>,
+    threads: SyncThreads<<DiskFiles as Files>::File>,
+    outcomes: Receiver<SyncOutcome>,
 }
 
 impl Syncers {
     /// Starts the threads. Each finished sync wakes the shard.
     fn start(to_shard: &Sender<Command>) -> io::Result<Syncers> {
         let (done, outcomes) = channel();
-        let mut jobs = Vec::new();
-        for _ in 0..IN_FLIGHT_MAX {
-            let (sender, inbox) = channel::<(u64, PendingSync)>();
-            jobs.push(sender);
-            let done = done.clone();
-            let to_shard = to_shard.clone();
-            let work = move || {
-                set_time_slice(SYNC_SLICE);
-                for (number, sync) in inbox {
-                    if done.send((number, sync.run())).is_err()
-                        || to_shard.send(Command::Committed).is_err()
-                    {
-                        return;
-                    }
-                }
-            };
-            thread::Builder::new().name("journal sync".to_owned()).spawn(work)?;
-        }
-        Ok(Syncers { jobs, outcomes })
+        let to_shard = to_shard.clone();
+        let threads = SyncThreads::start(move |outcome| {
+            // Either fails only if the shard has stopped.
+            let _ = done.send(outcome);
+            let _ = to_shard.send(Command::Committed);
+        })?;
+        Ok(Syncers { threads, outcomes })
     }
 }
 
@@ -183,7 +170,7 @@ impl Pipeline {
     }
 
     /// Whether a batch with `work` messages and settlements justifies a thread switch.
-    fn justifies_sync_thread(&self, work: u64) -> bool {
+    fn justifies_overlap(&self, work: u64) -> bool {
         let least = if self.idle_turns >= LOCKSTEP_TURNS { WORK_MIN_IN_LOCKSTEP } else { WORK_MIN };
         self.commits == Commits::Automatic && (work >= least || !self.is_empty())
     }
@@ -196,7 +183,12 @@ impl Pipeline {
 
     /// Whether the next batch must wait for the oldest one.
     fn is_full(&self) -> bool {
-        self.in_flight.len() >= if self.is_slow { IN_FLIGHT_MAX } else { IN_FLIGHT_FAST_MAX }
+        let most = match self.in_flight.back() {
+            _ if !self.is_slow => IN_FLIGHT_FAST_MAX,
+            Some(InFlight { target: Target::Quorum { .. }, .. }) => PROPOSALS_MAX,
+            _ => IN_FLIGHT_MAX,
+        };
+        self.in_flight.len() >= most
     }
 
     /// Whether a batch in flight moves due messages. The state lists them as delayed until it is
@@ -246,19 +238,18 @@ impl Pipeline {
 
     /// Whether a batch is large enough that a client can prepare the other half of its window
     /// during the commit. A batch interval asks for few syncs, so it keeps the batch whole.
-    pub(in crate::shard) fn has_half_window(messages: u64, batch_interval: Duration) -> bool {
+    fn has_half_window(messages: u64, batch_interval: Duration) -> bool {
         batch_interval.is_zero() && messages >= HALF_WINDOW
     }
 
     /// Returns how much longer the next batch should collect commands. Otherwise many small batches
     /// would fill the pipeline, and the next one would have to wait.
     pub(in crate::shard) fn until_next(&self) -> Duration {
-        let last = self.in_flight.back().filter(|last| matches!(last.target, Target::Disk { .. }));
         if !self.is_slow {
-            // The next finished sync wakes the shard earlier.
-            return if last.is_some() && self.is_full() { SLOW } else { Duration::ZERO };
+            // The next finished commit wakes the shard earlier.
+            return if self.is_full() { SLOW } else { Duration::ZERO };
         }
-        last.map_or(Duration::ZERO, |last| {
+        self.in_flight.back().map_or(Duration::ZERO, |last| {
             self.spacing().saturating_sub(runtime::since(last.batch.started))
         })
     }
@@ -277,10 +268,7 @@ impl Pipeline {
     }
 
     /// Records the outcome of a sync. Syncs finish in any order.
-    fn note(
-        &mut self,
-        (number, outcome): (u64, Result<PipelinedSyncDone, JournalError>),
-    ) -> Result<(), JournalError> {
+    fn note(&mut self, (number, outcome): SyncOutcome) -> Result<(), JournalError> {
         let at = usize::try_from(number - self.arrived).expect("few are in flight");
         if let Target::Disk { synced, .. } = &mut self.in_flight[at].target {
             *synced = Some(outcome?);
@@ -371,7 +359,7 @@ impl Shard {
         let work = self.leader.pending.messages
             + self.log.settlements()
             + (self.log.bytes() / WORK_BYTES) as u64;
-        (self.leader.pipeline.is_slow || self.in_cluster.is_none() && self.leader.pipeline.justifies_sync_thread(work))
+        (self.leader.pipeline.is_slow || self.leader.pipeline.justifies_overlap(work))
             && (self.in_cluster.is_some() || self.deps.config.durability == Durability::Fsync)
             && !(self.log.is_empty() && self.leader.pipeline.is_empty())
             && !self.stopping
@@ -442,11 +430,7 @@ impl Shard {
             }
         };
         let number = self.leader.pipeline.arrived + self.leader.pipeline.in_flight.len() as u64;
-        let thread =
-            usize::try_from(number % syncers.jobs.len() as u64).expect("there are few threads");
-        syncers.jobs[thread]
-            .send((number, sync))
-            .expect("the threads live as long as the pipeline");
+        syncers.threads.run(number, sync);
         Ok(())
     }
 

@@ -28,9 +28,9 @@ struct Syncs {
 
 impl Syncs {
     fn of(shard: &mut Shard) -> Syncs {
-        let (jobs, inbox) = channel();
+        let (threads, inbox) = SyncThreads::manual();
         let (done, outcomes) = channel();
-        shard.leader.pipeline.syncers = Some(Syncers { jobs: vec![jobs], outcomes });
+        shard.leader.pipeline.syncers = Some(Syncers { threads, outcomes });
         shard.checkpoints.hurry(LONG);
         slow_down(shard);
         Syncs { jobs: inbox, done, waiting: Vec::new() }
@@ -294,15 +294,14 @@ async fn fast_disk_syncs_small_batches_inline_and_large_ones_in_the_background()
 fn lockstep_client_raises_the_threshold_for_a_sync_thread() {
     let mut pipeline = Pipeline::new(Commits::Automatic);
     for _ in 0..LOCKSTEP_TURNS {
-        assert!(pipeline.justifies_sync_thread(WORK_MIN));
+        assert!(pipeline.justifies_overlap(WORK_MIN));
         pipeline.note_request(true);
     }
     assert!(
-        !pipeline.justifies_sync_thread(WORK_MIN)
-            && pipeline.justifies_sync_thread(WORK_MIN_IN_LOCKSTEP)
+        !pipeline.justifies_overlap(WORK_MIN) && pipeline.justifies_overlap(WORK_MIN_IN_LOCKSTEP)
     );
     pipeline.note_request(false);
-    assert!(pipeline.justifies_sync_thread(WORK_MIN), "a request has arrived during a commit");
+    assert!(pipeline.justifies_overlap(WORK_MIN), "a request has arrived during a commit");
 }
 
 #[tokio::test]
