@@ -1,10 +1,13 @@
 //! The headers that record where a dead letter came from and why it failed.
 
+use std::borrow::Cow;
+
 pub(crate) use qwerq_contracts::written_version::{
     CONTRACT_QUEUE, FAILED_AT, REASON, SOURCE_QUEUE,
 };
 use qwerq_core::Millis;
 use qwerq_core::stored::header;
+use qwerq_proto::stack;
 
 use crate::limits::DEAD_LETTER_TEXT_BYTES_MAX;
 use crate::timestamp;
@@ -79,12 +82,19 @@ impl Cause<'_> {
         put(FIRST_FAILED_AT, &timestamp::format_ms(self.first_at));
         put(FAILED_AT, &timestamp::format_ms(self.now));
         if !self.stack.is_empty() {
-            put(STACK, truncated(self.stack));
+            put(STACK, &shortened_stack(self.stack));
         }
         size
     }
 }
 
+/// Truncates an error text to the length that a dead letter keeps.
 pub(crate) fn truncated(text: &str) -> &str {
     &text[..text.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)]
+}
+
+/// Shortens a stack trace to the length that a dead letter keeps.
+#[inline]
+pub(crate) fn shortened_stack(text: &str) -> Cow<'_, str> {
+    stack::shortened(text, DEAD_LETTER_TEXT_BYTES_MAX)
 }

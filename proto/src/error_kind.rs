@@ -3,7 +3,8 @@
 //! several requests.
 //!
 //! A kind is displayed as the error text with `<*>` for each varying value. Parsing that text
-//! yields the same kind.
+//! yields the same kind. Errors with different status codes are counted apart, but `<*>` matches a
+//! status code too.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -27,6 +28,10 @@ const VALUES_MAX: usize = 16;
 
 /// A longer word is a value, and is never shown.
 const WORD_BYTES_MAX: usize = 100;
+
+/// The words after which a value is a status code, in lower case and without punctuation.
+const BEFORE_STATUS: [&str; 7] =
+    ["http", "status", "statuscode", "status code", "answered", "responded", "responded with"];
 
 /// The maximum number of kinds that a [`Tally`] returns.
 pub const KINDS_MAX: usize = 1_000;
@@ -90,13 +95,21 @@ impl ErrorKind {
                 .all(|(own, other)| own.is_none() || own == other)
     }
 
-    /// Returns the fixed text, which is equal for errors that differ only in their values.
+    /// Returns a text that is equal for the errors that count as one kind: the fixed text and the
+    /// status codes.
     #[must_use]
-    pub fn into_shape(self) -> String {
-        self.shape
+    pub fn key(&self) -> String {
+        let mut key = self.shape.clone();
+        for ((at, _), value) in self.shape.match_indices(VALUE).zip(&self.values) {
+            if announces_status(&self.shape[..at]) {
+                key.push('\n');
+                key.push_str(value.as_deref().unwrap_or(ANY));
+            }
+        }
+        key
     }
 
-    /// Widens this kind so that it also matches `other`, which has the same shape.
+    /// Widens this kind so that it also matches `other`, which has the same key.
     fn widen(&mut self, other: &ErrorKind) {
         for (own, other) in self.values.iter_mut().zip(&other.values) {
             if own != other {
@@ -111,6 +124,23 @@ impl fmt::Display for ErrorKind {
         let values = self.values.iter().map(|value| value.as_deref().unwrap_or(ANY)).chain([""]);
         self.shape.split(VALUE).zip(values).try_for_each(|(text, value)| write!(f, "{text}{value}"))
     }
+}
+
+/// Whether the value after this part of a shape is a status code, as in `HTTP 502`, `HTTP/1.1 502`
+/// or `status_code=502`. The value itself does not decide, so that no kind includes another.
+fn announces_status(before: &str) -> bool {
+    let before = before.strip_suffix("/\0 ").unwrap_or(before);
+    let mut words = before
+        .trim_end_matches([' ', ':', '=', '"', '\'', '('])
+        .rsplit(|character: char| !character.is_alphabetic());
+    let last = words.next().unwrap_or_default();
+    let previous = words.next().unwrap_or_default();
+    BEFORE_STATUS.iter().any(|phrase| match phrase.split_once(' ') {
+        Some((first, second)) => {
+            previous.eq_ignore_ascii_case(first) && last.eq_ignore_ascii_case(second)
+        }
+        None => last.eq_ignore_ascii_case(phrase),
+    })
 }
 
 /// Returns the error message without its stack trace.
@@ -225,7 +255,7 @@ fn continuation(text: &str) -> Option<usize> {
 /// Adds up dead letters by reason and kind, in bounded memory.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// Keyed by reason and shape.
+    /// Keyed by the reason and [`ErrorKind::key`].
     kinds: BTreeMap<(String, String), (ErrorKind, wire::DeadLetterKind)>,
     others: u64,
 }
@@ -234,7 +264,7 @@ impl Tally {
     /// Adds one dead letter, or an existing count for one kind, to the tally.
     pub fn add(&mut self, more: wire::DeadLetterKind) {
         let kind = ErrorKind::of(&more.error);
-        match self.kinds.entry((more.reason.clone(), kind.shape.clone())) {
+        match self.kinds.entry((more.reason.clone(), kind.key())) {
             Entry::Vacant(vacant) => {
                 vacant.insert((kind, more));
             }
@@ -253,7 +283,7 @@ impl Tally {
             let kept = self.take_most_frequent();
             self.kinds = kept
                 .into_iter()
-                .map(|(kind, sum)| ((sum.reason.clone(), kind.shape.clone()), (kind, sum)))
+                .map(|(kind, sum)| ((sum.reason.clone(), kind.key()), (kind, sum)))
                 .collect();
         }
     }
@@ -381,6 +411,32 @@ mod tests {
             assert_eq!(kinds_of(&errors).len(), 2, "{errors:?}");
         }
         assert!(!ErrorKind::of("partner answered 502").includes("partner answered 503"));
+    }
+
+    #[test]
+    fn errors_with_different_status_codes_are_counted_apart() {
+        for text in [
+            "order 17: HTTP 500 from tax",
+            "order 17: HTTP/1.1 500",
+            "order 17: Request failed with status code 500",
+            "order 17: status_code=500",
+            "order 17: StatusCode: 500",
+            "order 17: partner answered 500",
+        ] {
+            let other_order = text.replace("17", "18");
+            let other_status = text.replace("500", "400");
+            let kinds = kinds_of(&[text, &other_order, &other_status]);
+            assert_eq!(kinds, [text.replace("17", ANY), other_status.clone()]);
+            assert!(!ErrorKind::of(&kinds[0]).includes(&other_status), "{text}");
+            assert!(ErrorKind::of(&text.replace("500", ANY)).includes(&other_status), "{text}");
+        }
+        for (one, other, kind) in [
+            ("no order 400", "no order 500", "no order <*>"),
+            ("HTTP 502 (17 ms)", "HTTP 502 (9 ms)", "HTTP 502 (<*>)"),
+            ("GET http://10.0.0.7/a", "GET http://10.0.0.8/a", "GET http://<*>/a"),
+        ] {
+            assert_eq!(kinds_of(&[one, other]), [kind]);
+        }
     }
 
     #[test]

@@ -28,6 +28,7 @@ pub mod report_text;
 pub mod router;
 pub mod secret;
 pub mod size;
+pub mod stack;
 pub mod tracked;
 
 /// The protobuf messages that frames carry, generated from `proto/qwerq/v1/wire.proto`; payloads

@@ -651,7 +651,7 @@ pub struct Settle {
     /// NACK: the message is redelivered after `delay_ms`, and this delivery counts no attempt.
     #[prost(bool, tag = "7")]
     pub snooze: bool,
-    /// NACK and REJECT: the handler's stack trace. A dead letter has the first 4 KiB of it in the
+    /// NACK and REJECT: the handler's stack trace. A dead letter has at most 4 KiB of it in the
     /// header `qwerq-stack`, and MESSAGE_INFO has the same part while the message is retried.
     #[prost(string, tag = "8")]
     pub stack: ::prost::alloc::string::String,
@@ -2220,7 +2220,7 @@ pub struct GroupControls {
     /// The group's filter. Empty if the group receives all messages.
     #[prost(string, tag = "4")]
     pub filter: ::prost::alloc::string::String,
-    /// The number of messages filtered out since the group last had no filter.
+    /// The number of messages filtered out since the group last had no filter, or was moved back.
     #[prost(uint64, tag = "5")]
     pub filtered: u64,
     /// The number of filter evaluation errors since this broker became leader. The group does not

@@ -87,5 +87,6 @@ fn a_snooze_costs_no_attempt_and_a_later_dead_letter_has_the_stack() {
     );
     let dead_letters = Raw::hello(broker.address).dead_letters(QUEUE);
     assert_eq!(header(&dead_letters[0], "qwerq-attempts"), Some("1"));
-    assert_eq!(header(&dead_letters[0], "qwerq-stack"), Some("€".repeat(1_365).as_str()));
+    let shortened = format!("{}\n[... lines omitted by the broker ...]\n", "€".repeat(1_339));
+    assert_eq!(header(&dead_letters[0], "qwerq-stack"), Some(shortened.as_str()));
 }

@@ -4,6 +4,7 @@
 //! hides the whole text.
 
 use qwerq_proto::mask::MASK;
+use qwerq_proto::stack;
 
 use super::Masked;
 use super::payload::{CONTAINED_BYTES_MIN, SECRET_BYTES_MAX};
@@ -26,9 +27,14 @@ impl Masked {
         }
 
         let has_escapes = text.contains('\\');
+        let is_shortened = stack::is_shortened(text);
         let mut is_secret = vec![false; text.len()];
         for secret in &self.secrets {
             if text == secret || (has_escapes && !secret.bytes().all(is_never_escaped)) {
+                return None;
+            }
+            // The omitted lines may have the beginning of a secret that has several.
+            if is_shortened && (secret.contains('\n') || secret.len() >= SECRET_BYTES_MAX) {
                 return None;
             }
             if secret.len() < CONTAINED_BYTES_MIN {
@@ -80,6 +86,16 @@ mod tests {
         assert_eq!(hidden(&["abcd", "cdef"], "(abcdef)"), "([masked])");
         assert_eq!(hidden(&["4711"], "at C:\\bill.py"), "at C:\\bill.py");
         assert_eq!(hidden(&["4711"], ""), "");
+    }
+
+    #[test]
+    fn a_shortened_stack_shows_no_later_lines_of_a_secret() {
+        let key = format!("{}last line of the key", "a line of the key\n".repeat(20));
+        let whole = format!("{}{key}\nat 4711", "at bill\n".repeat(100));
+        let short = stack::shortened(&whole, 300);
+        assert!(short.contains("last line of the key"), "{short}");
+        assert_eq!(hidden(&[&format!("BEGIN KEY\n{key}")], &short), MASK);
+        assert!(hidden(&["4711"], &short).ends_with("\nat [masked]"));
     }
 
     #[test]

@@ -181,7 +181,7 @@ pub(crate) struct NackRequest {
     /// The error text. It is stored if the message becomes a dead letter.
     #[serde(default)]
     reason: String,
-    /// The handler's stack trace. A dead letter keeps the first 4 KiB in the header `qwerq-stack`.
+    /// The handler's stack trace. A dead letter keeps at most 4 KiB in the header `qwerq-stack`.
     #[serde(default)]
     stack: String,
     /// Postpone the message without counting a failed attempt. `delay_ms` can then be at most 365
@@ -206,7 +206,7 @@ pub(crate) struct RejectRequest {
     /// The error text to store in the dead letter.
     #[serde(default)]
     reason: String,
-    /// The handler's stack trace. The dead letter keeps the first 4 KiB in the header
+    /// The handler's stack trace. The dead letter keeps at most 4 KiB in the header
     /// `qwerq-stack`.
     #[serde(default)]
     stack: String,

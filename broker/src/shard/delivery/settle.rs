@@ -3,12 +3,15 @@
 //! The core's dispatch checks each lease and proposes the entry. `results.rs` handles an ACK with a
 //! result, and `claims.rs` the leases of an earlier connection.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use prost::Message;
 use qwerq_core::{LeaseId, Millis, Proposal, Rejection, SessionId};
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, excerpt, wire};
 
-use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, SNOOZE_MS_MAX, VISIBILITY_TIMEOUT_MS_MAX};
+use crate::dead_letter::{shortened_stack, truncated};
+use crate::limits::{SNOOZE_MS_MAX, VISIBILITY_TIMEOUT_MS_MAX};
 use crate::session::{Interface, Requester};
 use crate::shard::Shard;
 use crate::shard::connections::reply;
@@ -27,7 +30,7 @@ pub(super) struct Settlement<'a> {
     pub(super) request: &'a wire::Settle,
     /// The consumer's reason and stack trace, truncated because each dead letter gets a copy.
     pub(super) reason: &'a str,
-    stack: &'a str,
+    stack: Cow<'a, str>,
     is_snooze: bool,
     /// Whether the session's token is limited to groups, so that each lease needs a check.
     is_limited: bool,
@@ -49,7 +52,7 @@ impl<'a> Settlement<'a> {
             opcode,
             request,
             reason: truncated(&request.reason),
-            stack: truncated(&request.stack),
+            stack: shortened_stack(&request.stack),
             is_snooze: opcode == Opcode::Nack && request.snooze,
             is_limited,
             queue: None,
@@ -57,12 +60,12 @@ impl<'a> Settlement<'a> {
     }
 
     #[inline]
-    fn failure_report(&self) -> FailureReport<'a> {
+    fn failure_report(&self) -> FailureReport<'_> {
         let is_unexpected = self.opcode == Opcode::Nack && self.request.delay_ms.is_none();
         FailureReport {
             how: "nack",
             error: self.reason,
-            stack: self.stack,
+            stack: &self.stack,
             is_unexpected,
             unmasked: None,
         }
@@ -195,7 +198,7 @@ impl Shard {
             self.update_lease(settlement, id).map_err(|rejection| reply::refusal(&rejection))?;
         let Some(mut proposal) = proposal else { return Ok(true) };
         if let Proposal::DeadLetter(dead_letter) = &mut proposal {
-            settlement.stack.clone_into(&mut dead_letter.stack);
+            settlement.stack.as_ref().clone_into(&mut dead_letter.stack);
         }
 
         let postponed = self.leader.postponed.len();
@@ -253,11 +256,6 @@ impl Shard {
         self.log.propose(now, proposal);
         Ok(())
     }
-}
-
-/// Truncates a consumer's text to the length that a dead letter keeps.
-fn truncated(text: &str) -> &str {
-    &text[..text.floor_char_boundary(DEAD_LETTER_TEXT_BYTES_MAX)]
 }
 
 /// Refuses a snooze that is too long.

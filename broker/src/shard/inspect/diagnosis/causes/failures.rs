@@ -81,7 +81,7 @@ impl<'a> View<'a> {
         let mut typical = (0, &outcomes.last);
         let recent = outcomes.sample().take(COMPARED_MAX);
         for failure in recent.filter_map(|seq| self.failed_attempts.last_of(key, seq)) {
-            let kind = (&failure.how, ErrorKind::of(&failure.error).into_shape());
+            let kind = (&failure.how, ErrorKind::of(&failure.error).key());
             let (count, latest) = counts.entry(kind).or_insert((0, failure));
             *count += 1;
             if *count > typical.0 {
