@@ -42,7 +42,7 @@ pub struct Group {
     /// it.
     #[serde(rename = "where")]
     pub filter: Option<String>,
-    /// Messages that did not match its filter, and were settled.
+    /// Messages that did not match its filter, and were settled, since its last replay.
     pub filtered: u64,
     /// Messages on which the filter could not be evaluated since the broker started. They become
     /// dead letters of the group.

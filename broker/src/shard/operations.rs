@@ -57,8 +57,8 @@ impl Shard {
                 self.start_read(requester, job.map_err(NoReply::from))
             },
             GroupDelete(group) => self.committer(context).group_delete(group),
-            Seek(group) => self.committer(context).seek(group),
-            GroupPreview(group) => self.committer(context).group_preview(group),
+            Seek(group) => self.seek(requester, group),
+            GroupPreview(group) => self.group_preview(requester, group),
             ChangePreview(change) => self.committer(context).preview_change(change, &mut Review::default()),
             CommitOffset(commit) => self.committer(context).commit_offset(commit),
             SchemaGet(get) => self.view().schema_get(get),

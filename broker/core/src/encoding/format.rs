@@ -113,6 +113,10 @@ impl Format {
     /// Adds stored leases that are detached, as those of REST are.
     pub const DETACHED_LEASES: Format = Format(15);
 
+    /// Adds no entry. From here on, a seek that moves a group back resets its count of filtered
+    /// messages.
+    pub(crate) const FILTERED_RESET: Format = Format(15);
+
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
     pub const PREVIOUS: Format = Format(14);
 

@@ -15,7 +15,8 @@ pub struct GroupEffect {
     pub dropped: u64,
     /// Messages that are deleted, because no group needs them any more.
     pub removed: u64,
-    /// Messages that the group has settled or skipped, and will now receive.
+    /// Messages that the group has settled or skipped, and will now receive. The core cannot
+    /// evaluate a filter, so it includes those that the group's filter rejects.
     pub repeated: u64,
 }
 
@@ -47,6 +48,22 @@ impl Queue {
         let replayed = self.messages.count_in(to..self.next_seq) - passed;
         let repeated = replayed.saturating_sub(self.lag(group) - dropped);
         GroupEffect { dropped, removed: self.removable_without(group, to), repeated }
+    }
+
+    /// Returns the messages that a seek to `to` repeats, in ascending order.
+    pub fn repeated_by_seek<'a>(
+        &'a self,
+        group: &'a Group,
+        to: Seq,
+    ) -> impl Iterator<Item = Seq> + use<'a> {
+        let passed = self.copies_to_pass(group, to);
+        let settled = std::iter::once(to..group.floor).chain(group.settled.within(to..Seq::MAX));
+        let stored = settled.flat_map(move |seqs| {
+            let first = self.messages.next_at(seqs.start);
+            std::iter::successors(first, |seq| self.messages.next_at(seq + 1))
+                .take_while(move |seq| *seq < seqs.end)
+        });
+        stored.filter(move |seq| !passed.contains(*seq))
     }
 
     /// Counts the stored messages below `end` that all other groups have settled. A stream removes

@@ -42,7 +42,8 @@ impl Attempt {
 pub struct GroupFilter {
     /// The expression, as its user wrote it.
     pub expression: Arc<str>,
-    /// The number of messages that this filter and its predecessors have settled.
+    /// The number of messages that this filter and its predecessors have settled, since the group
+    /// was last moved back.
     pub filtered: u64,
 }
 

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use super::{Removal, State, earlier};
 use crate::delayed::DelayedKey;
+use crate::encoding::format::Format;
 use crate::entry::{Applied, ItemKey, Moved, Origin};
 use crate::group::Group;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
@@ -277,6 +278,13 @@ impl State {
     pub(super) fn sought(&mut self, id: QueueId, group: GroupId, to: Seq) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let Some(mut moving) = queue.groups.remove(&group) else { return Applied::Nothing };
+        // The filter counts the replayed messages again.
+        if self.format >= Format::FILTERED_RESET
+            && queue.repeated_by_seek(&moving, to).next().is_some()
+            && let Some(filter) = &mut moving.filter
+        {
+            filter.filtered = 0;
+        }
         queue.begin_group(&mut moving, to);
         let floor = moving.floor;
         queue.groups.insert(group, moving);

@@ -49,6 +49,15 @@ fn filtered_message_is_settled_without_a_consumer() {
 }
 
 #[test]
+fn a_replay_does_not_count_filtered_messages_twice() {
+    check(
+        "gate; group h; stop g; filter g c; publish a b c; filtered; seek g a; filtered; crash; \
+         filtered; seek g end; filtered",
+        "2 filtered, lag 1; 2 filtered, lag 1; 2 filtered, lag 1; 2 filtered, lag 0",
+    );
+}
+
+#[test]
 fn filtered_message_counts_toward_no_ordering_key_or_limit() {
     check("filter g b; no ticks; publish a/k b/k; lease 30s", "b");
     check("filter g b; limit g 1; no ticks; publish a:A^9 b:A; lease 30s", "b");

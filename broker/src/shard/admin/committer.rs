@@ -7,7 +7,9 @@
 use qwerq_contracts::Contract;
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::schedule::{Key, Run};
-use qwerq_core::{Body, DelayedKey, DelayedMessage, Proposal, QueueId, Seq, SessionId, State};
+use qwerq_core::{
+    Body, DelayedKey, DelayedMessage, GroupEffect, Proposal, QueueId, Seq, SessionId, State,
+};
 use qwerq_definition::Change;
 use qwerq_proto::{COMMAND_LINE, ErrorCode, wire};
 use qwerq_storage::store::Write;
@@ -66,6 +68,11 @@ impl Committer<'_> {
     /// Adds a change and its audit record to the batch.
     pub(super) fn push_change(&mut self, body: Body) {
         self.shard.audit_log(self.context).push_change(body);
+    }
+
+    /// Adds a group's seek or deletion to the batch, with an audit record of its effect.
+    pub(super) fn push_group_change(&mut self, body: Body, effect: GroupEffect) {
+        self.shard.audit_log(self.context).push_group_change(body, effect);
     }
 
     /// Adds the entries of a change of a definition to the batch, with their audit records.

@@ -131,9 +131,16 @@ pub(super) struct AuditLog<'a> {
 impl AuditLog<'_> {
     /// Adds a change to the batch, with an audit record if that kind of change is audited.
     pub(in crate::shard) fn push_change(&mut self, body: Body) {
+        let effect = self.view.effect_of(&body).unwrap_or_default();
+        self.push_group_change(body, effect);
+    }
+
+    /// Like [`Self::push_change`], for a seek or a deletion whose effect the caller has counted.
+    pub(in crate::shard) fn push_group_change(&mut self, body: Body, effect: GroupEffect) {
         let record = self.record_of(&body);
         self.log.push(self.view.clock.now(), body);
-        if let Some(record) = record {
+        if let Some(mut record) = record {
+            record.values.extend(effect_values(effect));
             self.push_record(record);
         }
     }
@@ -236,16 +243,14 @@ impl AuditLog<'_> {
             Body::GroupDeleted { queue, group } => {
                 let queue = state.queue(*queue)?;
                 let name = queue.groups().get(group).map_or("", |group| group.name.as_str());
-                let values = self.audited_effect(body);
-                Some(new_record(Action::GroupDelete.name(), &queue.name, name, values))
+                Some(new_record(Action::GroupDelete.name(), &queue.name, name, Vec::new()))
             }
             Body::Sought { queue, group, to } => {
                 let queue = state.queue(*queue)?;
                 let group = queue.groups().get(group);
                 let (name, floor) =
                     group.map_or(("", 0), |group| (group.name.as_str(), group.ack_floor()));
-                let values =
-                    [vec![value("position", floor, to)], self.audited_effect(body)].concat();
+                let values = vec![value("position", floor, to)];
                 Some(new_record(Action::Seek.name(), &queue.name, name, values))
             }
             Body::SchemaVersion { queue, .. }
@@ -343,19 +348,14 @@ impl AuditLog<'_> {
             self.log.push(self.view.clock.now(), body)
         }
     }
+}
 
-    /// Returns the non-zero numbers of messages that a group's seek or deletion affects, for the
-    /// audit trail.
-    pub(in crate::shard) fn audited_effect(&self, body: &Body) -> Vec<wire::AuditValue> {
-        let GroupEffect { dropped, removed, repeated } =
-            self.view.effect_of(body).unwrap_or_default();
-        let counts = [("dropped", dropped), ("removed", removed), ("repeated", repeated)];
-        counts
-            .into_iter()
-            .filter(|(_, count)| *count > 0)
-            .map(|(name, count)| value(name, "", count))
-            .collect()
-    }
+/// Returns the non-zero numbers of messages that a group's seek or deletion affects.
+fn effect_values(
+    GroupEffect { dropped, removed, repeated }: GroupEffect,
+) -> impl Iterator<Item = wire::AuditValue> {
+    let counts = [("dropped", dropped), ("removed", removed), ("repeated", repeated)];
+    counts.into_iter().filter(|(_, count)| *count > 0).map(|(name, count)| value(name, "", count))
 }
 
 /// Builds the audit record of an entry that changes the contract of `queue`. `active` is the version before it, or 0.

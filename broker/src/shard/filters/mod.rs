@@ -1,14 +1,15 @@
 //! Filters: CEL expressions that select messages by their payloads.
 //!
 //! This is the only folder of the shard that evaluates them. `matcher.rs` evaluates one message, on
-//! behalf of a request (`search.rs`, `effect.rs`), a tail (`tails.rs`) or a group (`groups.rs`).
-//! `worker.rs` runs the expensive filters of groups, and `other_versions.rs` handles the messages
-//! that the active version would misread.
+//! behalf of a request (`search.rs`, `effect.rs`, `replay.rs`), a tail (`tails.rs`) or a group
+//! (`groups.rs`). `worker.rs` runs the expensive filters of groups, and `other_versions.rs` handles
+//! the messages that the active version would misread.
 
 pub(super) mod effect;
 mod groups;
 pub(crate) mod matcher;
 mod other_versions;
+pub(super) mod replay;
 pub(super) mod search;
 mod tails;
 pub(super) mod trials;

@@ -10,6 +10,7 @@ pub(super) mod delayed_search;
 pub(super) mod pages;
 pub(super) mod reads;
 mod retries;
+mod seeks;
 #[cfg(test)]
 mod tests;
 

@@ -11,6 +11,7 @@ use qwerq_proto::{ErrorCode, wire};
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
 use crate::shard::connections::reply::Handled;
+use crate::shard::filters::replay::Replayed;
 use crate::shard::lookup::{check_name, group_of, queue_of, start_of};
 
 impl Planner<'_> {
@@ -39,30 +40,18 @@ impl Committer<'_> {
         &mut self,
         request: &wire::GroupRequest,
     ) -> Handled<wire::Done> {
-        let done = self.change_group(request, None, false)?;
+        let done = self.change_group(request, None, None, false)?;
         self.end_subscriptions();
         Ok(done)
     }
 
-    /// SEEK: moves a group to another position.
-    pub(in crate::shard) fn seek(&mut self, request: &wire::GroupRequest) -> Handled<wire::Done> {
-        self.change_group(request, Some(request.start_at.unwrap_or_default()), false)
-    }
-
-    /// GROUP_PREVIEW: the reply that a seek or a deletion would get.
-    pub(in crate::shard) fn group_preview(
-        &mut self,
-        request: &wire::GroupRequest,
-    ) -> Handled<wire::Done> {
-        self.change_group(request, request.start_at, true)
-    }
-
     /// Seeks a group, or deletes it if `to` is `None`. Returns the numbers of affected messages,
-    /// and the warnings of a seek.
-    fn change_group(
+    /// and the warnings of a seek. `replayed` is the count of the group's filter, if it has one.
+    pub(in crate::shard) fn change_group(
         &mut self,
         request: &wire::GroupRequest,
         to: Option<wire::StartAt>,
+        replayed: Option<Replayed>,
         dry_run: bool,
     ) -> Handled<wire::Done> {
         // Earlier publishes and settlements come first.
@@ -85,15 +74,26 @@ impl Committer<'_> {
                 to: start_of(queue, self.clock(), Some(&to)),
             },
         };
-        let effect = self.view().effect_of(&body).expect("the group was just found");
+        let mut effect = self.view().effect_of(&body).expect("the group was just found");
+        if let Some(Replayed { matched, untried }) = replayed {
+            effect.repeated = matched + untried;
+        }
         let mut done = counts(effect);
         if let Body::Sought { queue, to: position, .. } = body
             && let Some(wire::StartAt { at: Some(wanted) }) = to
         {
             done.warnings = self.reader().seek_warnings(queue, &request.group, wanted, position)?;
         }
+        if let Some(Replayed { untried: untried @ 1.., .. }) = replayed {
+            done.warnings.push(format!(
+                "group {} may get fewer messages again, because there was no time to try its \
+                 filter on {untried} of them",
+                request.group
+            ));
+        }
         if !dry_run {
-            self.commit_change(body)?;
+            self.push_group_change(body, effect);
+            self.commit()?;
         }
         Ok(done)
     }
