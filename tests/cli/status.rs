@@ -233,7 +233,7 @@ fn delayed_messages_without_a_consumer_are_not_a_problem() {
     run_ok(&broker, &words("publish reminders {}"));
     contains_all(
         &run_ok(&broker, &["status"]),
-        &["reminders has never had a consumer: 1 message is waiting for "],
+        &["reminders has no consumer group: 1 message is waiting for "],
     );
 }
 

@@ -17,7 +17,7 @@ fn status_comes_from_the_leader_or_reports_a_lost_majority() {
     contains_all(
         &said,
         &[
-            "orders has never had a consumer",
+            "orders has no consumer group",
             " of 3 nodes reachable, leader is node ",
             "data: format 15, for release 0.3.0",
         ],

@@ -266,7 +266,7 @@ fn check_and_register_name_the_known_clients() {
     contains_all(
         &said,
         &["\n    clients: breaks `billing` 1.4 (reads `total_cents`, connected); `mailer` and \
-             `search` do not read it\n"],
+             `search` are not affected\n"],
     );
 
     // The rule allows removing a field that is then reserved, but a consumer still reads it.

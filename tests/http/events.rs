@@ -182,7 +182,7 @@ fn a_watcher_receives_a_snapshot_and_then_updates() {
 
     let trouble =
         json!([{"kind": "dead-letters", "severity": "bad", "text": "1 dead letter, 1 in 10 s"}]);
-    // The second problem is `quiet`, which has never had a consumer.
+    // The second problem is `quiet`, which has no consumer group.
     assert_eq!((&orders["troubles"], &tick["totals"]["troubled"]), (&trouble, &json!(2)));
     assert_eq!(
         queue(&tick, "quiet").expect("it is shown")["troubles"][0]["kind"],

@@ -95,11 +95,11 @@ fn status_merges_problems_with_one_cause_before_it_applies_the_limit() {
         &run_ok(&broker, &["status", "--count", "4"]),
         &[
             "4 problems: ",
-            "6 job types of photos have never had a consumer: 6 messages are waiting.",
+            "6 job types of photos have no consumer group: 6 messages are waiting.",
             "2 job types of photos have 2 dead letters",
             "in: photos.job0, photos.job1\n",
             "not an image",
-            "photos.unrelated has never had a consumer",
+            "photos.unrelated has no consumer group",
         ],
     );
     contains_all(&run_ok(&broker, &["status", "photos"]), &["3 problems in photos."]);

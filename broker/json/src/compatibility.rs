@@ -1,6 +1,6 @@
 //! The result of a compatibility check between two contract versions.
 
-use qwerq_contracts::compatibility::{Change, Layer, is_break};
+use qwerq_contracts::compatibility::{Change, Layer, is_break, is_stricter_rule};
 use qwerq_proto::wire;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -14,6 +14,10 @@ pub struct Verdict {
     pub queue: String,
     /// Whether the broker accepts the candidate.
     pub allowed: bool,
+    /// What a refused candidate breaks, in words. Absent if it is allowed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(example = "clients that the broker knows")]
+    pub broken: Option<String>,
     /// The rule, such as `wire-json,full,last`.
     #[schema(example = "wire-json,full,last")]
     pub compatibility: String,
@@ -47,14 +51,35 @@ pub struct Verdict {
     pub notes: Vec<String>,
 }
 
+impl Verdict {
+    /// Describes briefly what a refused candidate breaks. `rule` is the queue's compatibility rule.
+    #[must_use]
+    pub fn broken(findings: &[wire::SchemaFinding], harms: &[wire::Harm], rule: &str) -> String {
+        match findings.iter().find(|finding| is_break(finding)) {
+            Some(first) if is_stricter_rule(first) => {
+                "publishers, because the queue enforces its value rules".to_owned()
+            }
+            Some(_) => format!("the rule {rule}"),
+            None if harms.first().is_some_and(|harm| harm.clients.is_empty()) => {
+                "stored messages, schedules or masks".to_owned()
+            }
+            None => "clients that the broker knows".to_owned(),
+        }
+    }
+}
+
 impl From<wire::SchemaResponse> for Verdict {
     fn from(response: wire::SchemaResponse) -> Verdict {
+        let broken = response
+            .refused
+            .then(|| Verdict::broken(&response.findings, &response.harms, &response.compatibility));
         let version = response.version.unwrap_or_default();
         let (breaks, warnings) = Finding::breaks_and_warnings(response.findings);
         Verdict {
             harms: response.harms.into_iter().map(|it| Harm::new(it, &version.queue)).collect(),
             queue: version.queue,
             allowed: !response.refused,
+            broken,
             compatibility: response.compatibility,
             version: version.version,
             existed: response.existed,

@@ -190,7 +190,7 @@ fn predicate(problem: Problem, messages: u64) -> String {
             return format!("have {} failed messages in backoff", count(messages));
         }
         Problem::NoResponder => "have no responder",
-        Problem::NeverConsumed(_) => "have never had a consumer",
+        Problem::NeverConsumed(_) => "have no consumer group",
         Problem::Paused(None) => "are paused",
         Problem::Paused(Some(_)) => "have a paused group",
         Problem::ScheduleWaits(_) | Problem::ClockSetBack(_) => "have overdue schedules",

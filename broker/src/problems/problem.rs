@@ -168,7 +168,7 @@ impl Problem {
             Problem::Paused(Some(groups)) => counted(groups, "group paused", "groups paused"),
             Problem::NearFull(percent) => format!("{percent}% full"),
             Problem::NeverConsumed(waiting) => {
-                format!("never consumed, {} waiting", count(waiting))
+                format!("no group, {} waiting", count(waiting))
             }
             Problem::StuckSets(sets) => counted(sets, "stuck fan-in set", "stuck fan-in sets"),
             Problem::ScheduleWaits(ms) => format!("schedule overdue by {}", age(ms)),

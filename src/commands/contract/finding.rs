@@ -1,7 +1,7 @@
 //! Formats compatibility findings as text and JSON.
 
 use qwerq::{Schema, SchemaFinding};
-use qwerq_contracts::compatibility::{describe, is_break, is_stricter_rule};
+use qwerq_contracts::compatibility::{describe, is_break};
 use qwerq_json::{Verdict, non_empty};
 use qwerq_proto::wire;
 
@@ -60,14 +60,5 @@ pub(super) fn verdict(schema: &Schema) -> Verdict {
 
 /// Describes briefly what a refused candidate breaks.
 pub(super) fn broken(checked: &Schema) -> String {
-    match checked.findings.iter().find(|finding| is_break(finding)) {
-        Some(first) if is_stricter_rule(first) => {
-            "publishers, because the queue enforces its value rules".to_owned()
-        }
-        Some(_) => format!("the rule {}", checked.compatibility),
-        None if checked.harms.first().is_some_and(|harm| harm.clients.is_empty()) => {
-            "stored messages, schedules or masks".to_owned()
-        }
-        None => "clients that the broker knows".to_owned(),
-    }
+    Verdict::broken(&checked.findings, &checked.harms, &checked.compatibility)
 }

@@ -20,7 +20,7 @@ for (const [scheme, width] of [["light", 1440], ["dark", 390]]) {
     const { page } = await newPage(t, { scheme, width });
     await page.goto("/");
     assert.equal(await page.locator(".troubles > li").count(), 1);
-    assert.match(await page.locator(".troubles .title").innerText(), /60 job types of photos have never had a consumer/);
+    assert.match(await page.locator(".troubles .title").innerText(), /60 job types of photos have no consumer group/);
     assert.equal(await routerRow(page).locator("[data-live=backlog]").innerText(), "60");
     assert.equal(await jobRows(page).count(), 0);
 

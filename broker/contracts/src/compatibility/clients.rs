@@ -1,5 +1,5 @@
 //! Describes which clients a change breaks. For example: breaks `billing` 1.4 (reads `total_cents`,
-//! last seen 2 h ago); `search` does not read it.
+//! last seen 2 h ago); `search` is not affected.
 
 use qwerq_proto::{ONEOF_MEMBER_RULE, wire};
 
@@ -35,8 +35,8 @@ pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
         let mut names: Vec<String> =
             others.iter().map(|client| format!("`{}`", client.client)).collect();
         names.dedup();
-        let verb = if names.len() == 1 { "does" } else { "do" };
-        parts.push(format!("{} {verb} not read it", listed(&names)));
+        let verb = if names.len() == 1 { "is" } else { "are" };
+        parts.push(format!("{} {verb} not affected", listed(&names)));
     }
     (!parts.is_empty()).then(|| parts.join("; "))
 }
@@ -129,7 +129,7 @@ mod tests {
             description(vec![billing, client("search", false), client("mailer", false)]).as_deref(),
             Some(
                 "breaks `billing` 1.4 (reads `total_cents`, last seen 2 h ago); `search` and \
-                 `mailer` do not read it"
+                 `mailer` are not affected"
             )
         );
 
@@ -144,7 +144,7 @@ mod tests {
         );
         assert_eq!(
             description(vec![client("search", false)]).as_deref(),
-            Some("`search` does not read it")
+            Some("`search` is not affected")
         );
         assert_eq!(description(Vec::new()), None);
     }

@@ -198,7 +198,12 @@ impl Verdict {
         findings
     }
 
-    fn breaking(&self, reader: &Reader, rule: Compatibility) -> Vec<&Finding> {
+    /// Returns the paths of the changes to what a reader reads, whether or not they break it.
+    pub fn paths_read(&self, reader: &Reader) -> impl Iterator<Item = &str> {
+        self.noticed_by(reader).into_iter().map(|finding| finding.change.path.as_str())
+    }
+
+    fn noticed_by(&self, reader: &Reader) -> Vec<&Finding> {
         let found = self
             .compared
             .iter()
@@ -207,8 +212,11 @@ impl Verdict {
         let (Some(found), Some(places)) = (found, self.noticed.get(reader)) else {
             return Vec::new();
         };
+        places.iter().map(|at| &found[*at]).collect()
+    }
 
-        let breaks = places.iter().map(|at| &found[*at]).filter(|finding| {
+    fn breaking(&self, reader: &Reader, rule: Compatibility) -> Vec<&Finding> {
+        let breaks = self.noticed_by(reader).into_iter().filter(|finding| {
             let change = &finding.change;
             change.breaks.refused(rule.level, rule.direction)
                 || (change.takes_value()

@@ -90,7 +90,7 @@ impl ReadingClients {
         names
     }
 
-    /// Adds to each finding the clients that it breaks and those that it does not. Adds the
+    /// Adds to each finding the clients that it breaks and those that it leaves alone. Adds the
     /// findings that only a client's version shows. Returns all clients that break.
     pub(super) fn check(
         &self,
@@ -116,7 +116,13 @@ impl ReadingClients {
         // For each finding: the kinds that it breaks, sorted.
         let mut hit: Vec<Vec<usize>> = vec![Vec::new(); findings.len()];
         let mut broken_kinds = BTreeSet::new();
+        // For each path: the kinds for which it changes, sorted. Another finding or a harm may be
+        // about them, so they do not count as unaffected.
+        let mut read_by: HashMap<&str, Vec<usize>> = HashMap::new();
         for (kind, reader) in kinds.iter().enumerate() {
+            for path in verdict.paths_read(reader) {
+                read_by.entry(path).or_default().push(kind);
+            }
             let breaks = breaks_of(reader);
             if !breaks.iter().all(is_advisory) {
                 broken_kinds.insert(kind);
@@ -140,13 +146,15 @@ impl ReadingClients {
         }
 
         let named_max = (NAMED_IN_ALL_MAX / findings.len().max(1)).clamp(1, NAMED_MAX);
-        let mut sides: HashMap<&[usize], ListedClients> = HashMap::new();
+        let mut sides: HashMap<_, ListedClients> = HashMap::new();
         for (finding, hit) in findings.iter_mut().zip(&hit) {
             if hit.is_empty() && !is_break(finding) {
                 continue;
             }
-            let sides =
-                sides.entry(hit.as_slice()).or_insert_with(|| self.sides(&clients, hit, named_max));
+            let reading = read_by.get(finding.path.as_str()).map_or(&[][..], Vec::as_slice);
+            let sides = sides
+                .entry((hit.as_slice(), reading))
+                .or_insert_with(|| self.sides(&clients, hit, reading, named_max));
             let client = |at: &usize, breaks| on_wire(&self.0[*at].0, finding, breaks, now_ms);
             let broken = sides.broken.iter().map(|at| client(at, true));
             let named = broken.chain(sides.spared.iter().map(|at| client(at, false))).collect();
@@ -159,13 +167,21 @@ impl ReadingClients {
         broken.map(|((client, _), _)| build_of(client)).collect()
     }
 
-    /// Splits the clients into those whose kind is in `hit` and the others. `clients` has the kind
-    /// of each client.
-    fn sides(&self, clients: &[usize], hit: &[usize], named_max: usize) -> ListedClients {
-        let mut broken: Vec<usize> =
-            (0..clients.len()).filter(|at| hit.binary_search(&clients[*at]).is_ok()).collect();
+    /// Lists the clients whose kind is in `hit`, and those whose kind is in neither `hit` nor
+    /// `reading`. `clients` has the kind of each client.
+    fn sides(
+        &self,
+        clients: &[usize],
+        hit: &[usize],
+        reading: &[usize],
+        named_max: usize,
+    ) -> ListedClients {
+        let of_kinds = |kinds: &[usize]| -> Vec<usize> {
+            (0..clients.len()).filter(|at| kinds.binary_search(&clients[*at]).is_ok()).collect()
+        };
+        let mut broken = of_kinds(hit);
         let name = |at: &usize| self.0[*at].0.client.as_str();
-        let names: HashSet<&str> = broken.iter().map(name).collect();
+        let names: HashSet<&str> = broken.iter().chain(&of_kinds(reading)).map(name).collect();
         let spared =
             (0..clients.len()).filter(|at| !names.contains(name(at))).take(named_max).collect();
         let further = u32::try_from(broken.len().saturating_sub(named_max)).unwrap_or(u32::MAX);
@@ -188,8 +204,8 @@ struct ListedClients {
 }
 
 /// Describes the clients that the breaks among `findings` affect: readers and writers of an old
-/// version. It omits the consumers whose declared fields are not `broken`, and omits writers if only
-/// known clients are protected.
+/// version. It omits the consumers whose declared version or fields are not `broken`, and omits
+/// writers if only known clients are protected.
 pub(super) fn clients_hit(
     change: &Change,
     usage: &Usage,
@@ -202,7 +218,8 @@ pub(super) fn clients_hit(
         && findings.iter().any(|finding| finding.breaks_new_readers);
     let mut hit = Vec::new();
     for client in usage.own.clients.iter().filter(|client| !has_candidate(change, client)) {
-        let is_spared = client.reads.is_some() && !broken.contains(&build_of(client));
+        let is_declared = client.reads.is_some() || client.version != 0;
+        let is_spared = is_declared && !broken.contains(&build_of(client));
         let is_hit_reader =
             hits_readers && reads(change, client) && is_service(client) && !is_spared;
         if is_hit_reader || hits_writers && writes(change, client) {

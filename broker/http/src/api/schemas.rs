@@ -183,9 +183,9 @@ fn refused(queue: &str, checked: &wire::SchemaResponse) -> Problem {
     let causes: Vec<String> =
         breaks.chain(harms).map(|(rule, path)| format!("{rule} at {path}")).collect();
     let text = format!(
-        "nothing is registered: the contract of `{queue}` would break the rule {} or do harm: {}; \
-         POST /api/v1/schemas/{queue}/check returns the details",
-        checked.compatibility,
+        "nothing is registered: the contract of `{queue}` would break {}: {}; POST \
+         /api/v1/schemas/{queue}/check returns the details",
+        Verdict::broken(&checked.findings, &checked.harms, &checked.compatibility),
         causes.join(", "),
     );
     Problem::new(ErrorCode::SchemaIncompatible, text).detail("queue", queue)

@@ -173,7 +173,7 @@ impl View<'_> {
 
     pub(super) fn never_consumed(&self, report: &mut Report, queue: &Queue, waiting: u64) {
         report
-            .text(" has never had a consumer")
+            .text(" has no consumer group")
             .end_title(": ")
             .highlight(counted(waiting, "message is waiting", "messages are waiting"))
             .detail("waiting", waiting);
