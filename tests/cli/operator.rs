@@ -153,6 +153,23 @@ fn every_option_is_set_shown_changed_and_kept() {
 }
 
 #[test]
+fn purge_and_delete_name_the_queues_whose_dead_letters_they_remove() {
+    let broker = Broker::start(&[]);
+    run_ok(&broker, &["queue", "create", "failed"]);
+    for source in ["orders", "refunds"] {
+        run_ok(&broker, &["queue", "create", source, "--dead-letter-queue", "failed"]);
+    }
+    for verb in ["purge", "delete"] {
+        publish(&broker, "failed", "a\n");
+        let output = broker.run(&["queue", verb, "failed", "--yes"]);
+        assert!(output.status.success(), "{output:?}");
+        contains_all(&stderr(&output), &["include the dead letters of orders, refunds"]);
+    }
+    publish(&broker, "orders", "a\n");
+    assert_eq!(stderr(&broker.run(&["queue", "delete", "orders", "--yes"])), "");
+}
+
+#[test]
 fn purge_and_delete_need_yes_without_a_terminal() {
     let broker = Broker::start(&[]);
     publish(&broker, "jobs", "a\nb\n");

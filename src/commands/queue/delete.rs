@@ -5,7 +5,7 @@ use qwerq::Client;
 use qwerq_proto::{ErrorCode, name};
 use serde_json::json;
 
-use super::DestroyArgs;
+use super::{DestroyArgs, sources};
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -29,6 +29,7 @@ pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
         "delete queue {name} with its messages, records, groups, schedules and contract{including}"
     ))?;
     let client = broker.connect().await?;
+    sources::confirm(&client, name, confirmation).await?;
     let dlq = format!("{name}.dlq");
     let dlq = if name::is_dlq(name) {
         None

@@ -21,6 +21,7 @@ mod pause;
 mod purge;
 mod refusals;
 mod router_info;
+mod sources;
 mod update;
 mod view;
 

@@ -4,7 +4,7 @@ use clap::Args;
 use qwerq_proto::wire;
 use qwerq_text::quantity::counted;
 
-use super::{DestroyArgs, messages};
+use super::{DestroyArgs, messages, sources};
 use crate::broker::{self, RevealArg};
 use crate::failure::Failure;
 use crate::input::filter;
@@ -49,6 +49,7 @@ pub(super) async fn run(args: PurgeArgs) -> Result<(), Failure> {
     let name = &*args.destroy.queue;
     args.destroy.confirmation.ask(&format!("remove all messages of queue {name}"))?;
     let client = args.destroy.broker.connect().await?;
+    sources::confirm(&client, name, args.destroy.confirmation).await?;
     let progress = progress::spinner("{spinner} removing ({elapsed})");
     let removed = client.purge_queue(name).await?;
     progress.finish_and_clear();
