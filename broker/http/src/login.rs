@@ -177,7 +177,7 @@ pub(crate) async fn end_with_login<F: Future<Output = Response>>(
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Login {
-    /// The broker's token.
+    /// The broker's token. Spaces around it are ignored.
     token: String,
 }
 
@@ -199,13 +199,15 @@ pub(crate) async fn login(
     JsonBody(login): JsonBody<Login>,
 ) -> Result<Response, Problem> {
     let access: &Arc<Access> = state.access();
+    // A pasted token often ends with a space or a line break.
+    let token = login.token.trim();
     if !matches!(
-        access.tokens().authenticate(&login.token),
+        access.tokens().authenticate(token),
         Ok(Some(Principal::Admin | Principal::Token(_)))
     ) {
         state.broker.learn_tokens(peer.as_ref().map(|Extension(peer)| peer.address.ip())).await?;
     }
-    match access.tokens().authenticate(&login.token)? {
+    match access.tokens().authenticate(token)? {
         Some(Principal::Anonymous(_)) => Ok(StatusCode::NO_CONTENT.into_response()),
         Some(principal) => {
             // The new cookie replaces the old one, so end the old login now: no logout could reach

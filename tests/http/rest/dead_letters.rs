@@ -1,9 +1,12 @@
 //! Listing, redriving and purging dead letters.
 
+use std::io::Write;
+
 use serde_json::{Value, json};
 
 use super::{get, post, send};
 use crate::support::broker::Broker;
+use crate::support::patience::{connect, until};
 
 /// Publishes and rejects `count` messages, and returns the dead letters.
 fn rejected(broker: &Broker, queue: &str, count: usize) -> Vec<Value> {
@@ -196,10 +199,35 @@ fn a_rate_limited_redrive_returns_a_cursor_and_a_wait_time() {
     for wrong in [
         json!({"rate": "fast"}),
         json!({"after": "1-4"}),
+        json!({"duration_ms": 500}),
         json!({"rate": "1/s", "after": "x"}),
         json!({"rate": "1/s", "ids": []}),
     ] {
         redrive(wrong).problem(400, "invalid-argument");
     }
     assert_eq!(get(&broker, "/api/v1/queues/q.dlq").ok()["depth"], 1);
+}
+
+#[test]
+fn a_rate_limited_redrive_stops_when_its_client_disconnects() {
+    let broker = Broker::start(&[]);
+    rejected(&broker, "q", 100);
+    rejected(&broker, "clock", 11);
+    let moved = || get(&broker, "/api/v1/queues/q").ok()["depth"].as_u64().expect("a count");
+    let body = json!({"rate": "20/s"}).to_string();
+    let mut client = connect(broker.http);
+    let request = format!(
+        "POST /api/v1/queues/q/dlq/redrive HTTP/1.1\r\nHost: localhost\r\nContent-Type: \
+         application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    client.write_all(request.as_bytes()).expect("the broker reads");
+    until("the redrive has begun", || moved() > 0);
+    drop(client);
+    let before = moved();
+
+    // A redrive that went on would move twenty more while this one runs.
+    let other = post(&broker, "/api/v1/queues/clock/dlq/redrive", &json!({"rate": "10/s"})).ok();
+    assert_eq!(other["redriven"], 11);
+    assert!(moved() <= before + 6, "{} have moved, {before} before the disconnect", moved());
 }

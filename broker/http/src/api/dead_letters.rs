@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_json::{Letter, LetterKind, Message, Purged, Redriven, Searched};
@@ -13,6 +13,7 @@ use qwerq_proto::error_kind::Tally;
 use qwerq_proto::rate::Pace;
 use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, Opcode, name, op, queue_option, wire};
 use qwerq_web::contracts::Typed;
+use qwerq_web::peer::Peer;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep_until};
@@ -215,6 +216,10 @@ pub(crate) struct LetterKinds {
     kinds: Vec<LetterKind>,
     /// How many dead letters have other kinds.
     others: u64,
+    /// How many of the counted dead letters a purge keeps, because they are in `QUEUE.dlq` while
+    /// the queue has a named dead letter queue. Absent if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept: Option<u64>,
     /// Search statistics. Present only if the request has `where`.
     #[serde(skip_serializing_if = "Option::is_none")]
     searched: Option<Searched>,
@@ -235,15 +240,21 @@ pub(crate) async fn by_error(
     let mut searched = None;
     let choice =
         LetterChoice { group, reason, error, filter, since, until, ..LetterChoice::default() };
-    for mut letters in choice.into_wire(lookup_name(&session, queue).await)? {
-        loop {
-            let step = session.ask(op::DeadLettersByError, &letters).await?;
+    let mut kept = 0;
+    for letters in choice.into_wire(lookup_name(&session, queue).await)? {
+        let in_own_dlq = wire::DeadLetters { from_seq: OWN_DLQ_BASE, ..letters.clone() };
+        count_kinds(&session, letters, |step| {
             Searched::add(&mut searched, step.searched);
             for kind in step.kinds {
                 tally.add(kind);
             }
-            let Some(next) = step.next_seq else { break };
-            letters.from_seq = next;
+        })
+        .await?;
+        if !name::is_dlq(&dead_letter_queue(&session, &in_own_dlq.queue).await) {
+            count_kinds(&session, in_own_dlq, |step| {
+                kept += step.kinds.iter().map(|kind| kind.count).sum::<u64>();
+            })
+            .await?;
         }
     }
 
@@ -251,8 +262,24 @@ pub(crate) async fn by_error(
     Ok(Json(LetterKinds {
         kinds: kinds.into_iter().map(LetterKind::from).collect(),
         others,
+        kept: (kept > 0).then_some(kept),
         searched,
     }))
+}
+
+/// Counts dead letters by error, and passes the result of each step to `add`.
+async fn count_kinds(
+    session: &LocalSession,
+    mut letters: wire::DeadLetters,
+    mut add: impl FnMut(wire::DeadLetterKinds),
+) -> Result<(), Problem> {
+    loop {
+        let step = session.ask(op::DeadLettersByError, &letters).await?;
+        let next = step.next_seq;
+        add(step);
+        let Some(next) = next else { return Ok(()) };
+        letters.from_seq = next;
+    }
 }
 
 /// The dead letters to redrive, and their target.
@@ -288,11 +315,13 @@ pub(crate) struct RedriveRequest {
     /// Republish them to every group, instead of only the group in which they failed.
     all_groups: bool,
     /// A rate limit. The request then returns after at most 25 s, with `next` set if dead letters
-    /// remain. Cannot be combined with `ids`.
+    /// remain. It stops if its client disconnects. Cannot be combined with `ids`.
     #[schema(example = "10/s")]
     rate: Option<String>,
     /// With `rate`: the `next` cursor of the previous response.
     after: Option<String>,
+    /// With `rate`: return after this many milliseconds, if that is less than 25 s.
+    duration_ms: Option<u32>,
     /// A replacement payload for a single message selected by id. It is protobuf JSON, encoded with
     /// the target queue's contract.
     #[schema(value_type = Option<Value>)]
@@ -314,9 +343,15 @@ impl RedriveRequest {
     fn pace(&self) -> Result<Option<(Pace, Range<u64>)>, Problem> {
         let invalid = |text: &str| Problem::new(ErrorCode::InvalidArgument, text);
         let Some(rate) = &self.rate else {
-            return self.after.as_ref().map_or(Ok(None), |_| {
-                Err(invalid("`after` continues a rate-limited redrive; pass `rate` again"))
-            });
+            if self.after.is_some() {
+                return Err(invalid("`after` continues a rate-limited redrive; pass `rate` again"));
+            }
+            if self.duration_ms.is_some() {
+                return Err(invalid(
+                    "`duration_ms` applies to a rate-limited redrive; pass `rate`",
+                ));
+            }
+            return Ok(None);
         };
 
         if self.ids.is_some() {
@@ -353,12 +388,26 @@ impl RedriveRequest {
 pub(crate) async fn redrive(
     State(state): State<HttpState>,
     Session(session): Session,
+    peer: Option<Extension<Peer>>,
     Path(queue): Path<String>,
     JsonBody(request): JsonBody<RedriveRequest>,
 ) -> Result<Json<Redriven>, Problem> {
     let target = request.to.clone().unwrap_or_else(|| source(queue.clone()));
     let typed = state.contracts.active(&session, Opcode::Redrive, &target).await?;
     let payload = request.payload(typed.as_ref())?;
+
+    // Only a rate-limited redrive takes so long that its client may want to stop it.
+    let peer = peer.as_deref().filter(|_| request.rate.is_some());
+    let redriven = redrive_in_steps(&session, queue, request, payload);
+    Peer::while_there(peer, redriven).await?.map(Json)
+}
+
+async fn redrive_in_steps(
+    session: &LocalSession,
+    queue: String,
+    request: RedriveRequest,
+    payload: Option<Bytes>,
+) -> Result<Redriven, Problem> {
     let (pace, positions) = request.pace()?.unzip();
     let RedriveRequest {
         group,
@@ -372,26 +421,31 @@ pub(crate) async fn redrive(
         max,
         to,
         all_groups,
+        duration_ms,
         ..
     } = request;
     let choice = LetterChoice { group, ids, reason, error, filter, since, until, from_seq, max };
     let mut all = Redriven::default();
     let mut left = Remaining::of(&choice);
-    let deadline = Instant::now() + PACED_TIME_MAX;
+    let duration = duration_ms.map_or(PACED_TIME_MAX, |ms| Duration::from_millis(ms.into()));
+    let deadline = Instant::now() + duration.min(PACED_TIME_MAX);
     let to = to.unwrap_or_default();
     let mut end_seq = positions.as_ref().map(|positions| positions.end);
-    for mut letters in choice.into_wire(lookup_name(&session, queue).await)? {
+    for mut letters in choice.into_wire(lookup_name(session, queue).await)? {
         letters.from_seq = from_seq.max(positions.as_ref().map_or(0, |positions| positions.start));
-        let mut due = Instant::now();
+        // The first step runs at once, so that each request makes progress.
+        let mut due: Option<Instant> = None;
         while left.limit(&mut letters) {
-            if let (Some(pace), Some(end)) = (pace, end_seq) {
+            if let Some(pace) = pace {
+                letters.max = pace.limit(letters.max);
+            }
+            if let (Some(due), Some(end)) = (due, end_seq) {
                 if due.max(Instant::now()) > deadline {
                     all.next = Some(format!("{}-{end}", letters.from_seq));
                     all.wait_ms =
                         u64::try_from(due.duration_since(Instant::now()).as_millis()).ok();
                     break;
                 }
-                letters.max = pace.limit(letters.max);
                 sleep_until(due).await;
             }
 
@@ -404,7 +458,7 @@ pub(crate) async fn redrive(
             };
             let began = Instant::now();
             let done = session.ask(op::Redrive, &redrive).await?;
-            due = began + pace.map_or(Duration::ZERO, |pace| pace.time_for(done.redriven));
+            due = pace.map(|pace| began + pace.time_for(done.redriven));
             end_seq = done.end_seq;
             Searched::add(&mut all.searched, done.searched);
             all.redriven += done.redriven;
@@ -423,7 +477,7 @@ pub(crate) async fn redrive(
             }
         }
     }
-    Ok(Json(all))
+    Ok(all)
 }
 
 /// Purge dead letters
