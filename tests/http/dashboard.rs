@@ -70,10 +70,13 @@ fn forms_keep_numbers_exact_in_a_browser() {
 /// Runs a test file against a broker with a token. The test may run commands, and pause the broker.
 fn run_with_token(test: &str) {
     if browser::is_ready() {
-        let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", TOKEN)]);
+        let broker = Broker::start_with(&["--grpc-port", "0"], &[("QWERQ_AUTH_TOKEN", TOKEN)]);
         let path = tool::path();
-        let environment =
-            [("PATH", &*path.to_string_lossy()), ("QWERQ_PID", &broker.pid().to_string())];
+        let environment = [
+            ("PATH", &*path.to_string_lossy()),
+            ("QWERQ_PID", &broker.pid().to_string()),
+            ("QWERQ_GRPC", &broker.grpc.expect("the port is open").to_string()),
+        ];
         browser::run(&broker, test, TOKEN, &environment);
     }
 }
@@ -96,6 +99,16 @@ fn forms_apply_the_rules_of_the_broker() {
 #[test]
 fn a_page_says_when_it_is_stale_or_may_not_know() {
     run_with_token("stale.test.js");
+}
+
+#[test]
+fn secrets_stay_out_of_urls_and_end_with_the_login() {
+    run_with_token("secrets.test.js");
+}
+
+#[test]
+fn a_page_states_what_the_broker_does() {
+    run_with_token("statements.test.js");
 }
 
 #[test]

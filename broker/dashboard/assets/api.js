@@ -2,9 +2,12 @@
 
 import { hasDrafts } from "./drafts.js";
 import { encoded } from "./json.js";
+import { announceLogin, loginChanged } from "./login.js";
 
 /** The statuses with which a proxy or the broker gives up on a request that may still take effect. */
 const UNDECIDED = [502, 503, 504];
+
+const LOGIN_PATHS = ["/api/v1/login", "/api/v1/logout"];
 
 export class Problem extends Error {
   constructor(status, body) {
@@ -45,13 +48,14 @@ export async function send(method, path, body, { signal, headers, onlyReads = me
   } catch {
     answer = { detail: text.trim() };
   }
+  if (response.ok && LOGIN_PATHS.includes(path)) announceLogin();
   if (response.ok) return answer;
 
   const problem = new Problem(response.status, answer);
   if (response.status === 401 && path !== "/api/v1/login") {
+    loginChanged();
     if (!hasDrafts()) location.assign(`/login?next=${encodeURIComponent(location.pathname + location.search)}`);
     problem.message = "Your login has ended, so nothing was done.";
-    doubt();
   } else if (problem.code === "not-leader") {
     // The broker's text names the leader's port for clients, which a browser cannot open.
     problem.message = "This node does not lead now. Check on the leader's page before you repeat the request.";
@@ -61,6 +65,15 @@ export async function send(method, path, body, { signal, headers, onlyReads = me
     doubt();
   }
   throw problem;
+}
+
+/**
+ * Fetches the queue that the page is about, if any. Throws if it is gone.
+ * @returns {Promise<{ contract?: object | null } | null>}
+ */
+export async function queueOfPage() {
+  const queue = document.querySelector("[data-page-of]")?.getAttribute("data-page-of");
+  return queue ? send("GET", `/api/v1/queues/${queue}`) : null;
 }
 
 /** Has freshness.js find out whether the page is still served. */

@@ -57,9 +57,8 @@ async function imports(queue) {
 function show(output, verdict, verb) {
   output.dataset.kind = verdict.allowed ? "good" : "bad";
   const what = verdict.existed ? `version ${verdict.version}, which is already registered` : `version ${verdict.version}, a new version`;
-  const why = verdict.breaks.length > 0 ? `it breaks the rule ${verdict.compatibility}` : "it would do harm";
-  const refused = `${verb === "register" ? "Nothing was registered" : "A registration would be refused"}: ${why}.`;
-  const head = element("p", verdict.allowed ? `It satisfies the rule ${verdict.compatibility}. It would be ${what}.` : refused);
+  const refused = `${verb === "register" ? "Nothing was registered" : "A registration would be refused"}: it breaks ${verdict.broken}.`;
+  const head = element("p", verdict.allowed ? `A registration would be accepted. It would be ${what}.` : refused);
   const list = document.createElement("ul");
   list.append(...[...objections(verdict), ...remarks(verdict)].map((text) => element("li", text)));
   output.replaceChildren(head, list);

@@ -6,14 +6,17 @@ import { startCandidates } from "./candidate.js";
 import { startCharts } from "./chart.js";
 import { startCommands } from "./command.js";
 import { startDeadLetters } from "./dead_letters.js";
+import { startDestination } from "./destination.js";
 import { startDrafts } from "./drafts.js";
 import { startFocus } from "./focus.js";
 import { startFreshness } from "./freshness.js";
 import { startLive } from "./live.js";
+import { noteLogin, startLogin } from "./login.js";
 import { startOnce } from "./once.js";
 import { say } from "./page.js";
 import { startPublishing } from "./publish.js";
-import { isRevealed, startReveal } from "./reveal.js";
+import { startPublishDrafts } from "./publish-draft.js";
+import { startReveal } from "./reveal.js";
 import { startSearch } from "./search.js";
 import { localize } from "./times.js";
 
@@ -49,6 +52,7 @@ async function signOut() {
     // 401 means that the login has already ended.
     if (problem.status !== 401) return say(`You are still signed in: ${problem.message}`, "bad");
   }
+  noteLogin(false);
   location.assign("/login");
 }
 
@@ -77,6 +81,7 @@ localize(document);
 if (/^#(letter|record)-\d+$/.test(location.hash)) document.querySelector(location.hash)?.setAttribute("open", "");
 // An outcome is about the values that were sent, so an edit ends it.
 document.addEventListener("input", ({ target }) => target.closest("form, .entry")?.querySelector("output")?.replaceChildren());
+startLogin();
 startOnce();
 startDrafts();
 startFocus();
@@ -84,9 +89,11 @@ startActions();
 startCommands();
 startCharts();
 startFreshness();
-if (!isRevealed()) startLive();
+startLive();
 startReveal();
+startPublishDrafts();
 startPublishing();
+startDestination();
 startDeadLetters();
 startCandidates();
 startSearch();

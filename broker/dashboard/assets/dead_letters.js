@@ -1,9 +1,10 @@
 // The list of dead letters: its selection, its editors, and its buttons. letter-actions.js sends the requests.
 
 import { exactText } from "./drafts.js";
-import { Verbatim } from "./json.js";
+import { messageOf } from "./json.js";
 import { commandOfLetters, onMatching, onSingle, refuseEdited, withFilters } from "./letter-actions.js";
 import { once } from "./once.js";
+import { untypedPayload } from "./values.js";
 
 /** The text that an editor held in its other format, by the editor's id. */
 const otherTexts = new Map();
@@ -13,8 +14,6 @@ export function startDeadLetters() {
   document.addEventListener("change", picked);
   document.addEventListener("qwerq:refreshed", picked);
   for (const name of ["pointerover", "focusin"]) document.addEventListener(name, titled);
-  document.addEventListener("input", rememberDestination);
-  restoreDestination();
   picked();
 }
 
@@ -22,36 +21,11 @@ const page = () => document.getElementById("letters");
 const boxes = () => [...page().querySelectorAll("input[name=letter]")];
 const picks = () => boxes().filter((box) => box.checked);
 
-const destinationKey = () => `destination of ${page().dataset.queue}`;
-const destinationInputs = () => ["to", "all_groups"].map((name) => page()?.querySelector(`[name=${name}]`));
-
-/** Stores the destination in this tab, because a search or the pager loads a new page. */
-function rememberDestination({ target }) {
-  const [to, allGroups] = destinationInputs();
-  if (target !== to && target !== allGroups) return;
-  sessionStorage.setItem(destinationKey(), JSON.stringify([to.value, allGroups.checked]));
-  picked();
-}
-
-function restoreDestination() {
-  const [to, allGroups] = destinationInputs();
-  if (to) [to.value, allGroups.checked] = JSON.parse(sessionStorage.getItem(destinationKey())) ?? ["", false];
-}
-
-/** Names the destination on its menu, which may be closed. */
-function labelDestination() {
-  const [to, allGroups] = destinationInputs();
-  if (!to) return;
-  const target = to.value.trim() || (allGroups.checked ? "all groups" : "");
-  to.closest("details").querySelector("summary").textContent = target ? `Destination: ${target}` : "Destination";
-}
-
 /** Updates the labels and visibility of the buttons to match the selection. */
 function picked(event) {
   if (!page()) return;
   if (event?.target?.name === "form") written(event.target);
   if (event?.target?.id === "pick-all") boxes().forEach((box) => (box.checked = event.target.checked));
-  labelDestination();
   const count = picks().length;
   const all = document.getElementById("pick-all");
   if (all) all.checked = count > 0 && count === boxes().length;
@@ -87,7 +61,7 @@ function clicked(event) {
     if (scope === "all") return onMatching({ verb, begin }, [page().dataset.queue], {}, "");
     if (verb === "redrive" && scope === "some") refuseEdited(picks().map((box) => box.closest("[data-id]")));
     try {
-      await onSingle({ verb, begin }, chosen(button), scope === "edited" ? edited(entry) : null);
+      await onSingle({ verb, begin }, chosen(button), scope === "edited" ? await edited(entry) : null);
     } catch (problem) {
       const path = problem.body?.details?.path;
       if (path) problem.message = `${path}: ${problem.message}`;
@@ -109,12 +83,10 @@ function chosen(button) {
 /** Returns the edited payload, as JSON, text or base64. */
 function edited(entry) {
   const area = entry.querySelector("textarea");
-  const form = entry.querySelector("[name=form]")?.value ?? area.dataset.form;
+  const chosen = entry.querySelector("[name=form]")?.value;
+  const form = chosen ?? area.dataset.form;
   if (form === "base64") return { payload_base64: area.value.trim() };
-  if (form === "text") return { payload_text: exactText(area) };
-  try {
-    return { body: new Verbatim(area.value) };
-  } catch (error) {
-    throw new Error(`this is not JSON: ${error.message}`);
-  }
+  if (form === "json") return { body: messageOf(area.value) };
+  // Only the page of a queue with a contract offers a choice.
+  return chosen ? { payload_text: exactText(area) } : untypedPayload(exactText(area));
 }

@@ -3,9 +3,12 @@
 // Elements with data-live are updated from events (live.js). Elements with data-renew and an id are fetched every few
 // seconds, from the URL in data-renew or else the page's own. All other content, and anything inside data-loaded, dates
 // from when the page was loaded. The indicator shows "Live" only while everything is current. If the page cannot be
-// fetched, stale.js says why, until it can be again.
+// fetched, stale.js says why, until it can be again. Without a login, only the visitor's return to the tab or a sign-in
+// causes another try.
 
-import { fetched, replace } from "./page.js";
+import { hasNoLogin } from "./login.js";
+import { fetched, refresh, replace } from "./page.js";
+import { isConcealed, isRevealed } from "./reveal.js";
 import { isStale, showStale } from "./stale.js";
 
 const RENEW_MS = 5_000;
@@ -14,8 +17,11 @@ const HEARD_WITHIN_MS = 4_000;
 const RENEWED_WITHIN_MS = 15_000;
 const ANSWERED_WITHIN_MS = 10_000;
 
+/** A page that needs only a login. One with real values asks for it instead of itself, because each reveal is audited. */
+const LOGIN_CHECK = "/settings";
+
 let [loadedAt, heardAt, renewedAt] = [Date.now(), Date.now(), Date.now()];
-let [pointedAt, isRenewing] = [0, false];
+let [pointedAt, isRenewing, isDoubted] = [0, false, false];
 
 /** Whether events have ever arrived. A proxy may block them, which does not matter to a page that is only fetched. */
 let hasEvents = false;
@@ -27,9 +33,12 @@ export function startFreshness() {
     show();
   });
   setInterval(show, 1_000);
-  setInterval(renew, RENEW_MS);
+  setInterval(() => hasNoLogin() || renew(), RENEW_MS);
   document.addEventListener("visibilitychange", () => renew());
-  document.addEventListener("qwerq:doubt", () => renew(true));
+  document.addEventListener("qwerq:doubt", () => {
+    isDoubted = true;
+    renew(true);
+  });
   document.addEventListener("pointermove", () => (pointedAt = Date.now()));
   show();
 }
@@ -41,18 +50,24 @@ export function heard() {
 }
 
 /** Refreshes the parts that events do not cover, except those in use. A page without any is fetched only if in doubt. */
-async function renew(isInDoubt = isStale()) {
+async function renew(isInDoubt = isStale() || isConcealed()) {
   const parts = () => [...document.querySelectorAll("main [data-renew]")];
+  const onlyChecks = isRevealed();
+  if (!onlyChecks && (document.hidden || (parts().length === 0 && !isInDoubt))) return;
   // Send only one request at a time, and discard a response that predates an action's refresh.
-  if (document.hidden || isRenewing || (parts().length === 0 && !isInDoubt)) return;
+  if (isRenewing) return;
   const asked = loadedAt;
-  isRenewing = true;
+  [isRenewing, isDoubted] = [true, false];
   const overdue = setTimeout(() => showStale({ status: 0 }), ANSWERED_WITHIN_MS);
-  const fresh = await fetched(parts()[0]?.dataset.renew || location.href, { signal: AbortSignal.timeout(60_000) }).catch(showStale);
+  const address = onlyChecks ? LOGIN_CHECK : parts()[0]?.dataset.renew || location.href;
+  const fresh = await fetched(address, { signal: AbortSignal.timeout(60_000) }).catch(showStale);
   clearTimeout(overdue);
   isRenewing = false;
   if (fresh) showStale(null);
-  if (!fresh || asked !== loadedAt) return show();
+  // The request may have left just before a sign-in.
+  if (isDoubted && hasNoLogin()) return renew(true);
+  if (fresh && isConcealed()) return refresh();
+  if (!fresh || onlyChecks || asked !== loadedAt) return show();
   let isWhole = true;
   for (const part of parts()) {
     const newer = fresh.querySelector(`#${CSS.escape(part.id)}`);
@@ -66,11 +81,12 @@ async function renew(isInDoubt = isStale()) {
 }
 
 /**
- * Returns whether the visitor is typing in a part, has opened a row or a menu, or has selected text. The same goes for
- * being about to click a button, which must not be replaced by another message's.
+ * Returns whether the visitor is typing in a part, has opened a row or a menu, has scrolled a stack trace, or has
+ * selected text. The same goes for being about to click a button, which must not be replaced by another message's.
  */
 function isInUse(part) {
   if (part.querySelector(":is(input, select, textarea):focus, details[open]") || (!getSelection().isCollapsed && part.contains(getSelection().anchorNode))) return true;
+  if ([...part.querySelectorAll(".trace")].some((trace) => trace.scrollTop > 0)) return true;
   const isAimedAt = document.getElementById("confirm").open || (part.matches(":hover") && Date.now() - pointedAt < POINTING_MS);
   return isAimedAt && part.querySelector("form") !== null;
 }
@@ -81,7 +97,7 @@ function show() {
   const moving = [
     ["[data-live]", heardAt, HEARD_WITHIN_MS],
     ["[data-renew]", renewedAt, RENEWED_WITHIN_MS],
-  ].filter(([selector]) => main.querySelector(selector));
+  ].filter(([selector]) => !isRevealed() && main.querySelector(selector));
   const isSilent = hasEvents && now - heardAt > HEARD_WITHIN_MS;
   const isLate = isStale() || isSilent || moving.some(([, at, within]) => now - at > within);
   const isLoaded = moving.length === 0 || main.querySelector("[data-loaded]") !== null;

@@ -16,6 +16,21 @@ export class Verbatim {
 }
 
 /**
+ * Returns a message as the `body` of a request. Throws unless it is JSON, and also for `null`,
+ * which in a request means that there is no `body`.
+ * @param {string} text
+ */
+export function messageOf(text) {
+  if (text.trim() === "null") throw new Error("`null` is not a message. An empty one is `{}`.");
+  try {
+    return new Verbatim(text);
+  } catch (cause) {
+    const why = cause instanceof Error ? cause.message : String(cause);
+    throw new Error(`This is not JSON: ${why}.`, { cause });
+  }
+}
+
+/**
  * Serializes a value. The value itself and its direct members may be `Verbatim`.
  * @param {unknown} value
  * @returns {string}

@@ -4,6 +4,7 @@
 import { send } from "./api.js";
 import { withBody } from "./command.js";
 import { agreedRate, confirmed, withRate } from "./confirm.js";
+import { destinationOf } from "./destination.js";
 import { editedIn } from "./drafts.js";
 import { done, refresh } from "./page.js";
 import { redrive } from "./redrive.js";
@@ -11,7 +12,8 @@ import { isRevealed } from "./reveal.js";
 
 /**
  * @typedef {Record<string, unknown> & { max?: number, ids?: string[] }} Choice A request body.
- * @typedef {{ queue: string, choice: Choice }} Selection
+ * @typedef {{ queue: string, choice: Choice, kept?: number }} Selection `kept` counts the matching
+ *   dead letters that a purge leaves in `QUEUE.dlq`.
  * @typedef {{ verb: string, begin: () => Promise<void> }} Action
  */
 
@@ -44,13 +46,17 @@ export async function onMatching(action, queues, choice, routerCommand) {
     );
   }
   if (action.verb === "redrive") refuseEdited([...document.querySelectorAll("#letters .entry")]);
-  const all = await Promise.all(queues.map((queue) => counted(queue, withFilters(choice))));
+  const all = await Promise.all(
+    queues.map((queue) => counted(action.verb, queue, withFilters(choice))),
+  );
   const selections = all.filter((selection) => selection.choice.max !== 0);
   if (selections.length === 0) {
     await refresh();
-    throw new Error("No dead letter matches any more.");
+    const kept = keptText(all);
+    throw new Error(kept ? `Nothing was purged.${kept}` : "No dead letter matches any more.");
   }
-  const command = routerCommand || commandOfLetters(action.verb, selections);
+  const isOneCommand = routerCommand !== "" && !queues.some(hasDestination);
+  const command = isOneCommand ? routerCommand : commandOfLetters(action.verb, selections);
   await run(action, selections, command, true);
 }
 
@@ -95,41 +101,43 @@ export function withFilters(choice) {
  * @param {Selection[]} selections
  */
 export function commandOfLetters(verb, selections) {
-  const target = verb === "redrive" ? destination() : {};
-  const lines = selections.map(({ queue, choice }) =>
-    withBody(`qwer-q dlq ${verb} ${queue}`, { ...choice, ...target, id: choice.ids?.[0] }),
-  );
+  const lines = selections.map(({ queue, choice }) => {
+    const target = verb === "redrive" ? destinationOf(queue) : {};
+    return withBody(`qwer-q dlq ${verb} ${queue}`, { ...choice, ...target, id: choice.ids?.[0] });
+  });
   return lines.join("\n");
 }
 
 /**
- * Counts the dead letters that match, and limits the choice to them.
+ * Counts the dead letters that an action applies to, and limits the choice to them.
+ * @param {string} verb
  * @param {string} queue
  * @param {Choice} choice
  * @returns {Promise<Selection>}
  */
-async function counted(queue, choice) {
+async function counted(verb, queue, choice) {
   const query = new URLSearchParams(/** @type {Record<string, string>} */ (choice));
   if (isRevealed()) query.set("reveal", "true");
-  /** @type {{ kinds: Array<{ count: number, last_at: string }>, others: number }} */
-  const { kinds, others } = await send("GET", `/api/v1/queues/${queue}/dlq/by-error?${query}`);
-  const max = kinds.reduce((sum, kind) => sum + kind.count, others);
+  /** @type {{ kinds: Array<{ count: number, last_at: string }>, others: number, kept?: number }} */
+  const answer = await send("GET", `/api/v1/queues/${queue}/dlq/by-error?${query}`);
+  const { kinds, others } = answer;
+  const kept = verb === "purge" ? (answer.kept ?? 0) : 0;
+  const max = kinds.reduce((sum, kind) => sum + kind.count, others) - kept;
   // The rare kinds come without their times.
-  if (max === 0 || others > 0) return { queue, choice: { ...choice, max } };
+  if (max === 0 || others > 0) return { queue, kept, choice: { ...choice, max } };
   const newest = Math.max(...kinds.map((kind) => Date.parse(kind.last_at)));
-  return { queue, choice: { ...choice, until: new Date(newest + 1).toISOString(), max } };
+  return { queue, kept, choice: { ...choice, until: new Date(newest + 1).toISOString(), max } };
 }
 
 /**
- * Returns the target of a redrive: the original groups, all groups, or another queue.
- * @returns {{ to?: string, all_groups?: boolean }}
+ * Returns a sentence, with a leading space, about each queue whose dead letters a purge keeps.
+ * @param {Selection[]} selections
  */
-function destination() {
-  const [to, allGroups] = ["to", "all_groups"].map(
-    (name) => /** @type {HTMLInputElement | null} */ (list()?.querySelector(`[name=${name}]`)),
+function keptText(selections) {
+  const sentences = selections.map(({ queue, kept }) =>
+    kept ? ` Kept in ${queue}.dlq: ${whole.format(kept)}. Select them to purge them.` : "",
   );
-  if (to?.value.trim()) return { to: to.value.trim() };
-  return allGroups?.checked ? { all_groups: true } : {};
+  return sentences.join("");
 }
 
 /**
@@ -142,42 +150,51 @@ async function run({ verb, begin }, selections, command, asksRate) {
   const count = selections.reduce((sum, { choice }) => sum + (choice.max ?? 0), 0);
   const letters = count === 1 ? "one dead letter" : `${whole.format(count)} dead letters`;
   if (verb === "purge") {
-    const text = `This removes ${letters} permanently. Type the queue's name to confirm:`;
+    const removes = `This removes ${letters} permanently.${keptText(selections)}`;
+    const text = `${removes} Type the queue's name to confirm:`;
     if (!(await confirmed(selections[0].queue, text, command))) return;
     await begin();
     return finish(await purge(selections), count, command);
   }
 
-  const target = destination();
-  const text = `This redelivers ${letters}. ${described(target)}`;
+  const requests = selections.map(({ queue, choice }) => ({
+    path: pathOf(queue, "redrive"),
+    choice: { ...choice, ...destinationOf(queue) },
+  }));
+  const text = `This redelivers ${letters}. ${describedDestinations(selections)}`;
   const rate = asksRate ? await agreedRate(text, `Redrive ${whole.format(count)}`, command) : "";
   if (rate === null) return;
   await begin();
-  const requests = selections.map(({ queue, choice }) => ({
-    path: pathOf(queue, "redrive"),
-    choice: { ...choice, ...target },
-  }));
   return finish(await redrive(requests, rate), count, withRate(command, rate));
 }
 
-/** @param {{ to?: string, all_groups?: boolean }} target */
-function described(target) {
-  if (target.to) return `They go to ${target.to}.`;
-  return target.all_groups
-    ? "Every group gets them."
-    : "They go back to the groups in which they failed.";
+/** @param {Selection[]} selections */
+function describedDestinations(selections) {
+  const queues = [...new Set(selections.map(({ queue }) => queue))];
+  const sentences = [];
+  for (const queue of queues.filter(hasDestination)) {
+    const subject = queues.length === 1 ? "They" : `Those of ${queue}`;
+    sentences.push(`${subject} go to ${destinationOf(queue).to ?? "every group"}.`);
+  }
+  if (sentences.length < queues.length) {
+    const subject = sentences.length === 0 ? "They" : "The others";
+    sentences.push(`${subject} go back to the groups in which they failed.`);
+  }
+  return sentences.join(" ");
+}
+
+/** @param {string} queue */
+function hasDestination(queue) {
+  return Object.keys(destinationOf(queue)).length > 0;
 }
 
 /** @param {Selection[]} selections */
 async function purge(selections) {
   let purged = 0;
-  let kept = "";
   for (const { queue, choice } of selections) {
-    const answer = await send("POST", pathOf(queue, "purge"), choice);
-    purged += answer.purged;
-    kept = answer.kept ? ` Kept in ${queue}.dlq: ${answer.kept}. Select them to purge them.` : "";
+    purged += (await send("POST", pathOf(queue, "purge"), choice)).purged;
   }
-  return { text: `Purged: ${purged}.${kept}`, found: kept === "" ? purged : null };
+  return { text: `Purged: ${purged}.${keptText(selections)}`, found: purged };
 }
 
 /**

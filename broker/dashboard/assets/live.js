@@ -5,12 +5,16 @@
 // problems. Column widths and line heights are fixed, so updates do not shift the layout.
 
 import { heard } from "./freshness.js";
+import { endLogin, hasNoLogin } from "./login.js";
 
 const RETRY_MIN_MS = 1_000;
 const RETRY_MAX_MS = 5_000;
 
 /** A connection without an event for this long is replaced, because its loss may never be reported. */
 const SILENT_MAX_MS = 15_000;
+
+/** The code with which the broker closes the connection when its login or token ends. */
+const UNAUTHORIZED = 1008;
 
 /** Maximum number of queues that the broker lets a client watch by name. */
 const WATCHED_MAX = 200;
@@ -33,13 +37,14 @@ class Live {
 
   constructor() {
     document.addEventListener("qwerq:refreshed", () => this.#ask());
+    document.addEventListener("qwerq:login-resumed", () => this.connect());
     document.addEventListener("toggle", ({ target }) => target.closest(".router") && this.#ask(), true);
     // Disconnect while the tab is hidden, so that it puts no load on the broker.
     document.addEventListener("visibilitychange", () => (document.hidden ? this.#socket?.close() : this.connect()));
   }
 
   connect() {
-    if (this.#socket || document.hidden) return;
+    if (this.#socket || document.hidden || hasNoLogin()) return;
     const scheme = location.protocol === "https:" ? "wss" : "ws";
     const socket = new WebSocket(`${scheme}://${location.host}/api/v1/ws`);
     this.#socket = socket;
@@ -51,7 +56,10 @@ class Live {
       this.#expect(socket);
       this.#event(JSON.parse(data));
     });
-    socket.addEventListener("close", () => this.#lost(socket));
+    socket.addEventListener("close", ({ code }) => {
+      if (code === UNAUTHORIZED) endLogin();
+      this.#lost(socket);
+    });
     this.#expect(socket);
   }
 
@@ -68,7 +76,7 @@ class Live {
     // The first retry is soon enough to find out why, and spares a page that is being left.
     const isFirst = this.#retry === RETRY_MIN_MS;
     setTimeout(() => {
-      if (isFirst) document.dispatchEvent(new Event("qwerq:doubt"));
+      if (isFirst && !hasNoLogin()) document.dispatchEvent(new Event("qwerq:doubt"));
       this.connect();
     }, this.#retry);
     this.#retry = Math.min(this.#retry * 2, RETRY_MAX_MS);

@@ -1,6 +1,6 @@
 // Lets each action run once, however it is pressed, and only on the queue that the page shows.
 
-import { send } from "./api.js";
+import { queueOfPage, send } from "./api.js";
 import { agreed } from "./confirm.js";
 import { regainFocus } from "./focus.js";
 import { say, write } from "./page.js";
@@ -50,7 +50,8 @@ export async function once(name, { buttons, output }, action) {
   const enabled = buttons.filter((button) => !button.disabled);
   const begin = async () => {
     for (const button of enabled) button.disabled = true;
-    await checkQueue();
+    // Some requests would create a new queue if this one is gone.
+    await queueOfPage();
   };
 
   try {
@@ -84,12 +85,6 @@ export async function runSchedule(schedule, command, begin) {
   await send("POST", `${schedule}/run`);
   runsBeforeFailure.delete(schedule);
   return true;
-}
-
-/** Throws if the page's queue is gone, because some requests would create a new one. */
-async function checkQueue() {
-  const queue = document.querySelector("[data-page-of]")?.getAttribute("data-page-of");
-  if (queue) await send("GET", `/api/v1/queues/${queue}`);
 }
 
 /**

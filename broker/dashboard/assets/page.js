@@ -1,9 +1,12 @@
 // Page-wide helpers: showing notices, and reloading the content.
 
 import { Problem } from "./api.js";
+import { restoreEditedRows } from "./appended.js";
 import { commandOf, showCommand } from "./command.js";
 import { carryDrafts } from "./drafts.js";
 import { keepingFocus } from "./focus.js";
+import { noteLogin } from "./login.js";
+import { isRevealed } from "./reveal.js";
 import { showStale } from "./stale.js";
 import { localize } from "./times.js";
 
@@ -46,8 +49,12 @@ export async function done(text, command) {
 
 /** Fetches a dashboard page, by default the current one, and returns its <main>. Throws a `Problem` for an error page. */
 export async function fetched(address = location.href, options = {}) {
+  const wasRevealed = isRevealed();
   const response = await fetch(address, { credentials: "same-origin", headers: { accept: "text/html" }, ...options });
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  if (response.ok || response.status === 401) noteLogin(response.ok);
+  // The login has ended during the request, and its real values must not come back.
+  if (wasRevealed && !isRevealed()) throw new Problem(401, { detail: "Your login has ended." });
   if (!response.ok || !page.querySelector("main")) {
     const problem = new Problem(response.status, { detail: page.querySelector("[data-error]")?.textContent });
     throw Object.assign(problem, { leader: page.querySelector("[data-leader]")?.href });
@@ -68,8 +75,14 @@ export function replace(part, fresh) {
 
 /** Reloads the page's <main>. If that fails, the page stays as it is, and says why. */
 export async function refresh() {
-  const fresh = await fetched(location.href, { signal: AbortSignal.timeout(REFRESH_TIMEOUT_MS) }).catch(showStale);
-  if (!fresh) return;
+  const signal = AbortSignal.timeout(REFRESH_TIMEOUT_MS);
+  let fresh;
+  try {
+    fresh = await fetched(location.href, { signal });
+    await restoreEditedRows(fresh, (address) => fetched(address, { signal }));
+  } catch (problem) {
+    return showStale(problem);
+  }
   replace(document.querySelector("main"), fresh);
   showStale(null);
   document.dispatchEvent(new Event("qwerq:refreshed"));

@@ -3,11 +3,12 @@
 import { send } from "./api.js";
 import { commandOf, flag, showCommand } from "./command.js";
 import { exactText } from "./drafts.js";
-import { Verbatim, encoded, json, objectOf } from "./json.js";
+import { encoded, json, messageOf, objectOf } from "./json.js";
 import { MessageForm } from "./message-form.js";
 import { once } from "./once.js";
 import { write } from "./page.js";
-import { membersOf } from "./values.js";
+import { storeDraft, storedDraft } from "./publish-draft.js";
+import { membersOf, untypedPayload } from "./values.js";
 
 export function startPublishing() {
   const page = document.getElementById("publish");
@@ -22,6 +23,8 @@ class Publishing {
   #output;
   /** The last message whose publish has not succeeded, and its idempotency key. */
   #unconfirmed = null;
+  /** Whether the page has input that was not published. */
+  #isDraft = false;
 
   constructor(page) {
     this.#page = page;
@@ -38,13 +41,43 @@ class Publishing {
       event.preventDefault();
       this.#run((begin) => this.#publish(begin));
     });
-    page.querySelector("#add-header").addEventListener("click", () => this.#addHeader());
+    page.querySelector("#add-header").addEventListener("click", () => this.#addHeader().focus());
     page.querySelector("#headers").addEventListener("click", (event) => {
       if (!event.target.closest("button[data-remove]")) return;
       event.target.closest("li").remove();
       page.querySelector("#add-header").focus();
     });
+    page.addEventListener("input", () => (this.#isDraft = true));
+    // Some browsers leave a page without `beforeunload`.
+    addEventListener("pagehide", () => this.#storeDraft());
+    addEventListener("beforeunload", (event) => this.#storeDraft() || event.preventDefault());
+    this.#restoreDraft();
     for (const button of page.querySelectorAll("button")) button.disabled = false;
+  }
+
+  /** Stores the input, unless it was published. Returns false if leaving the page would lose it. */
+  #storeDraft() {
+    if (!this.#isDraft) return storeDraft(this.#queue, null);
+    const usesForm = this.#usesForm;
+    const read = usesForm ? this.#form.read() : null;
+    if (read?.error) return false;
+    const text = read ? JSON.stringify(read.value, null, 2) : exactText(this.#json);
+    const envelope = Object.fromEntries(this.#envelopeControls().map(({ name, value }) => [name, value]));
+    return storeDraft(this.#queue, { text, usesForm, envelope, headers: this.#headers(), unconfirmed: this.#unconfirmed });
+  }
+
+  #restoreDraft() {
+    const draft = storedDraft(this.#queue);
+    if (!draft) return;
+    [this.#isDraft, this.#unconfirmed] = [true, draft.unconfirmed];
+    for (const control of this.#envelopeControls()) control.value = draft.envelope[control.name] ?? "";
+    for (const [name, value] of draft.headers) this.#addHeader(name, value);
+    this.#json.value = draft.text;
+    this.#json.toggleAttribute("data-crlf", draft.text.includes("\r\n"));
+    if (!this.#form) return;
+    // The JSON view stays if the contract has changed, so that the form cannot show the message.
+    this.#show("json");
+    if (draft.usesForm) this.#switched("form");
   }
 
   get #usesForm() {
@@ -54,7 +87,7 @@ class Publishing {
   /** Copies the message to the other view. If it cannot be converted, the current view stays. */
   #switched(to) {
     this.#say("");
-    const back = () => (this.#page.querySelector(`[name=mode][value=${to === "json" ? "form" : "json"}]`).checked = true);
+    const back = () => this.#show(to === "json" ? "form" : "json");
     if (to === "json") {
       const read = this.#form.read();
       if (read.error) return back();
@@ -67,8 +100,14 @@ class Publishing {
         return this.#say(`The form cannot show this: ${error.message}.`, "bad");
       }
     }
-    this.#page.querySelector("#fields").hidden = to === "json";
-    this.#page.querySelector("#json-view").hidden = to !== "json";
+    this.#show(to);
+  }
+
+  /** @param {"form" | "json"} view */
+  #show(view) {
+    this.#page.querySelector(`[name=mode][value=${view}]`).checked = true;
+    this.#page.querySelector("#fields").hidden = view === "json";
+    this.#page.querySelector("#json-view").hidden = view !== "json";
   }
 
   /** Returns the message body, or shows an error and returns undefined. */
@@ -80,11 +119,11 @@ class Publishing {
     }
     this.#json.removeAttribute("aria-invalid");
     try {
-      return new Verbatim(this.#json.value);
+      return messageOf(this.#json.value);
     } catch (error) {
       this.#json.setAttribute("aria-invalid", "true");
       this.#json.focus();
-      this.#say(`This is not JSON: ${error.message}.`, "bad");
+      this.#say(error.message, "bad");
       return undefined;
     }
   }
@@ -94,21 +133,24 @@ class Publishing {
   }
 
   async #check(begin) {
-    const content = this.#content();
+    const content = await this.#content();
     if (content === undefined) return;
     this.#showCommand(content);
     await begin();
-    if (this.#form) await send("POST", `/api/v1/schemas/${this.#queue}/validate`, content, { onlyReads: true });
-    const verdict = this.#form ? "The contract accepts it." : "There is no contract to check it against.";
-    this.#say(`${verdict} Nothing was sent.`, "good");
+    if (!content.body) return this.#say("There is no contract to check it against. Nothing was sent.");
+    const { violations = [] } = await send("POST", `/api/v1/schemas/${this.#queue}/validate`, content, { onlyReads: true });
+    if (violations.length === 0) return this.#say("The contract accepts it. Nothing was sent.");
+    const broken = violations.map(({ message }) => message);
+    this.#say(["It breaks value rules, which the queue does not enforce. Nothing was sent.", ...broken].join("\n"), "warn");
   }
 
   async #publish(begin) {
-    const content = this.#content();
+    const content = await this.#content();
     if (content === undefined) return;
     this.#showCommand(content);
     const message = { ...content, ...(await this.#envelope()) };
     await begin();
+    this.#isDraft = true;
     const headers = { "idempotency-key": this.#keyOf(encoded(message)) };
     const path = `/api/v1/queues/${this.#queue}/messages`;
     const answer = await send("POST", path, message, { headers }).catch((problem) => {
@@ -116,8 +158,8 @@ class Publishing {
       if (problem.code === "dedup-full" && !message.idempotency_key) return send("POST", path, message);
       throw problem;
     });
-    this.#unconfirmed = null;
-    this.#say(receipt(answer), answer.dead_lettered ? "bad" : "good");
+    [this.#unconfirmed, this.#isDraft] = [null, false];
+    this.#say(receipt(answer, message), answer.dead_lettered ? "bad" : "good");
   }
 
   /** Returns the key with which a message is stored once, although it is sent again after a lost response. */
@@ -137,24 +179,32 @@ class Publishing {
       const body = this.#body();
       return body === undefined ? undefined : { body };
     }
-    return { payload_text: exactText(this.#json) };
+    return untypedPayload(exactText(this.#json));
+  }
+
+  #envelopeControls() {
+    return [...this.#page.querySelectorAll("[data-envelope]")];
   }
 
   async #envelope() {
     const headers = this.#headers();
-    const members = await membersOf([...this.#page.querySelectorAll("[data-envelope]")].filter((control) => control.value !== ""));
+    const members = await membersOf(this.#envelopeControls().filter((control) => control.value !== ""));
     return headers.length > 0 ? { ...members, headers: objectOf(headers) } : members;
   }
 
-  /** Returns the name and value of each header. The broker refuses a name that appears twice. */
+  /** Returns the name and value of each header, without empty rows. The broker refuses a name that appears twice. */
   #headers() {
-    return [...this.#page.querySelectorAll("#headers > li")].map((item) => [...item.querySelectorAll("input")].map((input) => input.value));
+    const rows = [...this.#page.querySelectorAll("#headers > li")].map((item) => [...item.querySelectorAll("input")].map((input) => input.value));
+    return rows.filter((row) => row.join("") !== "");
   }
 
-  #addHeader() {
+  /** Adds a row, and returns its first input. */
+  #addHeader(name = "", value = "") {
     const item = document.getElementById("header-row").content.firstElementChild.cloneNode(true);
     this.#page.querySelector("#headers").append(item);
-    item.querySelector("input").focus();
+    const inputs = item.querySelectorAll("input");
+    [inputs[0].value, inputs[1].value] = [name, value];
+    return inputs[0];
   }
 
   #refused(problem) {
@@ -174,7 +224,9 @@ class Publishing {
 }
 
 /** Describes the result of a publish. */
-function receipt({ id, seq, duplicate, replaced, durability, dead_lettered }) {
+function receipt({ id, seq, duplicate, replaced, durability, dead_lettered }, { idempotency_key, unique_key }) {
+  // The page's own key has matched.
+  if (duplicate && !idempotency_key && !unique_key) return `Your earlier attempt was published, with the id ${id}. It was not stored again.`;
   if (duplicate) return `A duplicate: ${id} was published with this key before. Nothing was stored.`;
   if (dead_lettered) return `It breaks the contract and went to the dead letters: ${dead_lettered.detail}`;
   if (replaced) return `Published ${id} in place of the delayed message with this key, durable by ${durability}.`;

@@ -1,56 +1,108 @@
-// Redrives dead letters, all at once or at a limited rate. A rate-limited request returns a cursor after a while, so
-// the page must stay open to continue it.
+// Redrives dead letters, all at once or at a limited rate. A rate-limited redrive is a series of
+// short requests, so the page must stay open to continue it.
 
 import { Problem, send } from "./api.js";
 import { say } from "./page.js";
 import { intervalMs } from "./values.js";
 
-/** Sends each request, and returns a summary and the number of dead letters found, which is null after a stop. */
-export async function redrive(requests, rate = "") {
-  const all = { redriven: 0, refused: 0, refusal: null };
-  const warned = new Set();
-  const add = ({ redriven, refused, refusal, warnings = [] }) => {
-    for (const warning of warnings) warned.add(` Warning: ${warning}.`);
-    Object.assign(all, { redriven: all.redriven + redriven, refused: all.refused + refused, refusal: all.refusal ?? refusal });
-  };
-  if (rate === "") {
-    for (const { path, choice } of requests) add(await send("POST", path, choice));
-  } else if (!(await paced(requests, rate, add))) {
-    return { text: "The redrive is stopped. The other dead letters stay.", found: null };
+/**
+ * @typedef {{ path: string, choice: { max?: number } }} Request
+ * @typedef {object} Answer
+ * @property {number} redriven
+ * @property {number} refused
+ * @property {{ detail: string } | null} [refusal]
+ * @property {string[]} [warnings]
+ * @property {string} [next]
+ * @property {number} [wait_ms]
+ */
+
+/**
+ * The duration of one rate-limited request. Stop lets the current one finish, because only its
+ * response tells how many dead letters it has moved.
+ */
+const REQUEST_MS = 500;
+
+/**
+ * Sends each request. Returns a summary, and the number of dead letters found, which is null after
+ * a stop.
+ * @param {Request[]} requests
+ * @param {string} rate Empty for no limit.
+ */
+export async function redrive(requests, rate) {
+  /** @type {Answer[]} */
+  const answers = [];
+  let isComplete = true;
+  try {
+    if (rate === "") {
+      for (const { path, choice } of requests) answers.push(await send("POST", path, choice));
+    } else {
+      isComplete = await paced(requests, rate, answers);
+    }
+  } catch (problem) {
+    if (problem instanceof Error && answers.length > 0) {
+      problem.message += `\nBefore this request: ${summary(answers).text}`;
+    }
+    throw problem;
   }
-  if (all.refused > 0 && all.redriven === 0) throw new Problem(422, all.refusal);
-  const refused = all.refused === 0 ? "" : ` Refused and kept: ${all.refused}, the first because ${all.refusal?.detail}`;
-  return { text: `Redriven: ${all.redriven}.${[...warned].join("")}${refused}`, found: all.redriven + all.refused };
+
+  const { text, redriven, refused, refusal } = summary(answers);
+  if (!isComplete) {
+    return { text: `The redrive is stopped. ${text} The other dead letters stay.`, found: null };
+  }
+  if (refused > 0 && redriven === 0) throw new Problem(422, refusal);
+  return { text, found: redriven + refused };
+}
+
+/** @param {Answer[]} answers */
+function summary(answers) {
+  const redriven = answers.reduce((sum, answer) => sum + answer.redriven, 0);
+  const refused = answers.reduce((sum, answer) => sum + answer.refused, 0);
+  const refusal = answers.find((answer) => answer.refusal)?.refusal;
+  const sentences = [`Redriven: ${redriven}.`];
+  for (const warning of new Set(answers.flatMap((answer) => answer.warnings ?? []))) {
+    sentences.push(`Warning: ${warning}.`);
+  }
+  if (refusal) sentences.push(`Refused and kept: ${refused}, the first because ${refusal.detail}`);
+  return { text: sentences.join(" "), redriven, refused, refusal };
 }
 
 /**
- * Runs a rate-limited redrive, and returns whether it completed. The broker cancels a request when its client
- * disconnects, so Stop takes effect immediately.
+ * Runs a rate-limited redrive, and returns whether it has completed.
+ * @param {Request[]} requests
+ * @param {string} rate
+ * @param {Answer[]} answers Receives each response.
  */
-async function paced(requests, rate, add) {
+async function paced(requests, rate, answers) {
   const interval = await intervalMs(rate);
   const stopped = new AbortController();
   const { signal } = stopped;
   addEventListener("beforeunload", (event) => event.preventDefault(), { signal });
-  const notice = say(`The redrive runs at ${rate}. Keep this page open.`, "good", { stop: () => stopped.abort() });
+  const text = `The redrive runs at ${rate}. Keep this page open.`;
+  const notice = say(text, "good", { stop: () => stopped.abort() });
   try {
     // The broker paces each queue on its own, so the page keeps the rate from one queue to the next.
     let resumesAt = 0;
     for (const { path, choice } of requests) {
-      let [after, max] = [undefined, choice.max];
+      /** @type {string | undefined} */
+      let after;
+      let max = choice.max ?? 0;
       do {
         await sleep(resumesAt - performance.now(), signal);
+        if (signal.aborted) return false;
+
         const began = performance.now();
-        const answer = await send("POST", path, { ...choice, rate, after, max }, { signal });
-        add(answer);
-        [after, max] = [answer.next, max - answer.redriven - answer.refused];
-        resumesAt = after ? performance.now() + answer.wait_ms : began + answer.redriven * interval;
+        const body = { ...choice, rate, after, max, duration_ms: REQUEST_MS };
+        /** @type {Answer} */
+        const answer = await send("POST", path, body);
+        answers.push(answer);
+        after = answer.next;
+        max -= answer.redriven + answer.refused;
+        resumesAt = after
+          ? performance.now() + (answer.wait_ms ?? 0)
+          : began + answer.redriven * interval;
       } while (after);
     }
     return true;
-  } catch (problem) {
-    if (signal.aborted) return false;
-    throw problem;
   } finally {
     stopped.abort();
     notice.remove();
@@ -62,9 +114,11 @@ async function paced(requests, rate, add) {
  * @param {number} ms
  * @param {AbortSignal} signal
  */
-function sleep(ms, signal) {
-  return new Promise((resolve) => {
-    setTimeout(resolve, ms);
-    signal.addEventListener("abort", resolve);
-  });
+async function sleep(ms, signal) {
+  if (ms <= 0 || signal.aborted) return;
+  const { promise, resolve } = Promise.withResolvers();
+  setTimeout(resolve, ms);
+  signal.addEventListener("abort", resolve);
+  await promise;
+  signal.removeEventListener("abort", resolve);
 }

@@ -3,7 +3,9 @@
 // Each step fetches the page behind the "Search further" link (dashboard/search.rs), and appends its messages to the
 // list. A page may run several searches, one per state.
 
+import { appendRows } from "./appended.js";
 import { fetched, say, write } from "./page.js";
+import { isRevealed, withReveal } from "./reveal.js";
 
 /** The search pauses after finding this many messages. */
 const ENOUGH = 25;
@@ -47,11 +49,12 @@ async function goOn(place) {
 }
 
 async function part(place, signal) {
-  const page = await fetched(place.dataset.next, { signal });
+  const step = withReveal(place.dataset.next, isRevealed()).href;
+  const page = await fetched(step, { signal });
   const found = page.querySelector(`[data-list="${place.dataset.list}"]`);
   // An action has replaced the page meanwhile.
   if (!place.isConnected) return;
-  list(place).append(...(list(place, page)?.children ?? []));
+  appendRows(list(place), [...(list(place, page)?.children ?? [])], step);
   // A list that had to skip many messages has reached an ordinary page.
   if (!found) return void (place.dataset.next = page.querySelector("[rel=next]")?.getAttribute("href") ?? "");
   place.dataset.lookedAt = Number(place.dataset.lookedAt) + Number(found.dataset.lookedAt);

@@ -1,9 +1,9 @@
 // Turns the fields of a form into the members of a request. The broker parses each field that has
 // a data-type (form_value.rs), so that its rules have no second copy here.
 
-import { send } from "./api.js";
+import { queueOfPage, send } from "./api.js";
 import { exactText } from "./drafts.js";
-import { Verbatim, json } from "./json.js";
+import { json, messageOf } from "./json.js";
 
 /** @typedef {HTMLInputElement | HTMLSelectElement | HTMLTextAreaElement} Control */
 
@@ -39,6 +39,20 @@ export function textOf(control) {
 }
 
 /**
+ * Returns the member for a payload that was written on a page without a contract. If the queue has
+ * got one since, the text is its message in JSON.
+ * @param {string} text
+ */
+export async function untypedPayload(text) {
+  if (!(await queueOfPage())?.contract) return { payload_text: text };
+  try {
+    return { body: messageOf(text) };
+  } catch (cause) {
+    throw new Error("The queue has a contract now, so write its message in JSON.", { cause });
+  }
+}
+
+/**
  * Returns the milliseconds between two messages at a rate such as `10/s`. Throws if it is invalid.
  * @param {string} text
  */
@@ -53,8 +67,9 @@ export async function intervalMs(text) {
  * @param {string} text
  */
 async function parsed(kind, name, text) {
+  if (name === "payload_text") return untypedPayload(text);
   if (kind === undefined) return { [name]: text };
-  if (kind === "json") return { [name]: new Verbatim(text) };
+  if (kind === "json") return { [name]: messageOf(text) };
   return send("GET", address(kind, name, text), undefined, { parse: json });
 }
 

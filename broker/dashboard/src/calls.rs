@@ -50,7 +50,7 @@ pub(super) async fn show(mut visit: Visit, head: QueueHead) -> Result<Response, 
 
     let mut services = Vec::new();
     let mut refusals = Vec::new();
-    if visit.may_look(&name) {
+    if visit.may_check(&name) {
         let clients = visit.clients(Some(&name)).await?;
         for (role, label) in [("call", "Called by"), ("serve", "Served by")] {
             let mut names = services::names(clients.clone(), role);
@@ -59,6 +59,8 @@ pub(super) async fn show(mut visit: Visit, head: QueueHead) -> Result<Response, 
                 services.push(Services { label, names, more });
             }
         }
+    }
+    if visit.may_look(&name) {
         refusals = refusals::of(&mut visit, &name).await?;
     }
 

@@ -45,6 +45,7 @@ struct ConnectionsPage {
     /// `None` unless the visitor is an admin.
     connections: Option<Vec<ConnectionView>>,
     workers: Vec<WorkerView>,
+    sees_all_workers: bool,
 }
 
 /// The services, workers and connections
@@ -70,7 +71,8 @@ pub(super) async fn connections(
     Ok(page(&ConnectionsPage {
         frame: visit
             .frame("Clients", Section::Connections)
-            .listing(visit.may_everywhere(Right::Look)),
+            .listing(visit.may_everywhere(Right::Check)),
+        sees_all_workers: visit.may_everywhere(Right::Look),
         summary,
         services,
         pager,

@@ -75,8 +75,8 @@ struct ContractPage {
     shown: u32,
     files: Vec<FileView>,
     gen_commands: [&'static str; 4],
-    /// Whether the visitor may see the clients and the stored messages.
-    may_look: bool,
+    /// Whether the visitor may see the clients and the counts of stored messages.
+    may_check: bool,
     clients: Vec<ClientView>,
     message_type: String,
     reply_type: String,
@@ -112,10 +112,10 @@ pub(super) async fn contract(
             Some(visit.ask(op::SchemaGet, &get).await?)
         }
     };
-    let may_look = visit.may_look(&name);
-    let clients = if may_look { visit.clients(Some(&name)).await? } else { Vec::new() };
+    let may_check = visit.may_check(&name);
+    let clients = if may_check { visit.clients(Some(&name)).await? } else { Vec::new() };
     let mut counts = None;
-    if got.is_some() && may_look {
+    if got.is_some() && may_check {
         counts = Some(visit.ask(op::SchemaCounts, &wire::QueueName { name: name.clone() }).await?);
     }
     let path = root_file(&mut visit, &name).await.unwrap_or_else(|| "message.proto".to_owned());
@@ -143,7 +143,7 @@ pub(super) async fn contract(
         versions,
         shown: current.version,
         path,
-        may_look,
+        may_check,
         files,
         gen_commands: GEN_COMMANDS,
         clients: SchemaClient::latest_builds(clients).into_iter().map(client).collect(),

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use askama::Template;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use qwerq_broker::front_end::QueueNames;
 use qwerq_core::dispatch::Reason;
 use qwerq_proto::{OWN_DLQ_BASE, op, wire};
 
@@ -148,14 +147,9 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
 
     let mut reasons = vec![("", "any")];
     reasons.extend(Reason::ALL.map(|reason| (reason.word(), reason.word())));
-    let named = QueueNames {
-        dead_letter_queue: Some(queue.name.clone()),
-        limit: SOURCES_MAX,
-        ..QueueNames::default()
-    };
     let html = fragment(&DeadLetters {
         has_none: is_empty && !is_filtered && !query.has_text() && from_seq == 0,
-        sources: visit.broker().queue_names(visit.caller(), named).await,
+        sources: visit.sources(&queue.name, SOURCES_MAX).await,
         head,
         query,
         has_contract: queue.contract.is_some(),

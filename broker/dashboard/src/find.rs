@@ -21,6 +21,7 @@ use super::extract::LenientQuery;
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::link::encoded;
 use super::message::{MessageView, PageContracts};
+use super::query::Query;
 use super::search::Progress;
 use super::timeline::{self, Timeline};
 use super::visit::Visit;
@@ -75,7 +76,9 @@ struct FindPage {
     more_names: Option<String>,
     hits: Vec<Hit>,
     notes: Vec<String>,
-    /// The queues without a match, whose own search also reads the payloads.
+    /// Whether the input is an expression over the fields of the queues in `unread`.
+    is_expression: bool,
+    /// The queues whose own search may find more, because it also reads the payloads.
     unread: Vec<String>,
     more_unread: usize,
     progress: Progress,
@@ -117,12 +120,16 @@ pub(super) async fn find(
     };
     let searched: Vec<_> = queues.iter().filter(|queue| is_searched(&queue.name)).collect();
     let mut findings = Findings::default();
+    let mut fitting = Vec::new();
     let mut looked_at = 0;
     let mut next = String::new();
     for (visited, queue) in searched.into_iter().enumerate() {
         if visited == QUEUES_MAX || findings.count() >= HITS_MAX {
             next = format!("/search?q={}&queue={}", encoded(&params.q), queue.name);
             break;
+        }
+        if fits(&visit, &queue.name, value) {
+            fitting.push(queue.name.to_string());
         }
         match look_in(&mut visit, &queue.name, value, &mut findings).await {
             Ok(messages) => looked_at += messages,
@@ -132,6 +139,10 @@ pub(super) async fn find(
     }
 
     let mut unread = findings.take_unread();
+    let is_expression = !fitting.is_empty();
+    if is_expression {
+        unread = fitting;
+    }
     let more_unread = unread.split_off(unread.len().min(UNREAD_MAX)).len();
     let (found, notes) = findings.end();
     let mut hits = Vec::new();
@@ -156,7 +167,24 @@ pub(super) async fn find(
         Progress::new(hits.len(), looked_at, queues.iter().map(|queue| queue.depth).sum(), next);
     let frame = visit.frame("Search", Section::Nowhere).searching(&params.q);
     let frame = frame.listing(visit.may_everywhere(Right::Look));
-    Ok(page(&FindPage { frame, names, more_names, hits, notes, unread, more_unread, progress }))
+    Ok(page(&FindPage {
+        frame,
+        names,
+        more_names,
+        hits,
+        notes,
+        is_expression,
+        unread,
+        more_unread,
+        progress,
+    }))
+}
+
+/// Returns whether `typed` is an expression over the fields of a queue's messages.
+fn fits(visit: &Visit, queue: &str, typed: &str) -> bool {
+    let contract = visit.broker().contracts().get(queue);
+    let active = contract.as_ref().and_then(|contract| contract.active());
+    active.is_some_and(|active| Query::is_valid_expression(typed, &active.contract))
 }
 
 /// Searches one queue and adds the results to `findings`. Returns the number of messages and

@@ -1,5 +1,6 @@
 //! The dashboard: server-rendered pages that are readable without JavaScript. Pages never change
-//! anything themselves; the scripts in assets/ make all changes through /api/v1.
+//! anything themselves; the scripts in assets/ make all changes through /api/v1. A form for a
+//! script has `method="dialog"`, with which a browser submits nothing by itself.
 //!
 //! A handler queries the broker through `visit::Visit`, decides what to show, and fills a template
 //! from templates/. `qwerq-http` serves the routes and handles access control.
@@ -114,4 +115,26 @@ fn pages() -> OpenApiRouter<HttpState> {
 /// The routes that a visitor needs before signing in.
 fn open() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(asset::asset)).routes(routes!(sign_in::sign_in))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    /// Without a method, a form that is submitted before its script has loaded puts its values into
+    /// the URL.
+    #[test]
+    fn every_form_is_a_search_or_submits_nothing_by_itself() {
+        let mut forms = 0;
+        for entry in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/templates")).unwrap() {
+            let template = fs::read_to_string(entry.unwrap().path()).unwrap();
+            for rest in template.split("<form").skip(1) {
+                let (tag, _) = rest.split_once('>').unwrap();
+                let is_search = tag.contains(" method=\"get\"") && tag.contains(" action=\"/");
+                assert!(is_search || tag.contains(" method=\"dialog\""), "{tag}");
+                forms += 1;
+            }
+        }
+        assert!(forms > 0);
+    }
 }

@@ -3,6 +3,8 @@
 //! One request reads a limited number of messages, and returns a continuation cursor.
 //! `assets/search.js` repeats it for a search.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use askama::Template;
 use qwerq_broker::token::Right;
 use qwerq_json::Findings;
@@ -311,12 +313,12 @@ pub(super) async fn begun(
         };
         let page = visit.ask(op::MessageList, &request).await?;
         listed += page.states.len() as u64;
+        let mut states = page.states;
+        states.retain(|begun| !is_waiting(begun));
+        let messages = stored_at(visit, queue, states.iter().map(|it| it.seq).collect()).await?;
         let mut read = Vec::new();
-        for begun in page.states.into_iter().filter(|begun| !is_waiting(begun)) {
-            let stored = search::peek(visit, queue, begun.seq, 1)
-                .await?
-                .into_iter()
-                .find(|message| message.seq == begun.seq);
+        for begun in states {
+            let stored = messages.get(&begun.seq).cloned();
             // A damaged message has no id and cannot be read. Any other missing message was settled
             // in the meantime.
             let message = stored.or_else(|| {
@@ -339,6 +341,27 @@ pub(super) async fn begun(
             return Ok(Step { next: Some(format!("after={}", encoded(&after))), ..step });
         }
     }
+}
+
+/// Reads the messages at some positions. Neighbours share a request, and so the audit record of a
+/// reveal.
+async fn stored_at(
+    visit: &mut Visit,
+    queue: &str,
+    mut wanted: BTreeSet<u64>,
+) -> Result<BTreeMap<u64, wire::Delivered>, ErrorPage> {
+    let mut found = BTreeMap::new();
+    while let Some(&first) = wanted.first() {
+        let last = wanted.range(..first + u64::from(ROWS)).next_back().unwrap_or(&first);
+        let max = u32::try_from(last - first + 1).expect("it is at most ROWS");
+        let messages = search::peek(visit, queue, first, max).await?;
+        let end = messages.last().map_or(first, |message| message.seq) + 1;
+        for message in messages.into_iter().filter(|message| wanted.contains(&message.seq)) {
+            found.insert(message.seq, message);
+        }
+        wanted = wanted.split_off(&end);
+    }
+    Ok(found)
 }
 
 /// Reads the records of finished messages, newest first.
@@ -446,8 +469,11 @@ async fn browsed(
     };
     let mut step =
         Step { previous: (next > queue.first_seq).then_some(previous), ..Step::default() };
+    // One request usually fills the page, although the list of waiting messages skips some.
+    let skipped = if state == State::Waiting { queue.in_flight + queue.backing_off } else { 0 };
+    let at_once = ROWS + 1 + u32::try_from(skipped.min(ASKED_SINGLY_MAX)).expect("it is small");
     loop {
-        let max = if step.is_full(visit) { 1 } else { ROWS + 1 };
+        let max = if step.is_full(visit) { 1 } else { at_once };
         let messages = search::peek(visit, &queue.name, next, max).await?;
         if messages.is_empty() {
             return Ok(step);
@@ -483,7 +509,7 @@ async fn is_in(
         seq: Some(seq),
         ..wire::MessageName::default()
     };
-    match visit.try_ask(op::MessageGet, &request).await {
+    match visit.try_ask_masked(op::MessageGet, &request).await {
         Ok(info) => Ok(info.states.iter().any(is_waiting)),
         Err(error) if error.known_code() == Some(ErrorCode::MessageNotFound) => Ok(false),
         Err(error) => Err(visit.refused(error)),

@@ -16,6 +16,9 @@ use super::queue_head::{QueueHead, Tab};
 use super::time::Time;
 use super::visit::Visit;
 
+/// Maximum number of queues that the warning about a named dead letter queue names.
+const SOURCES_MAX: usize = 10;
+
 #[derive(Template)]
 #[template(path = "options.html")]
 struct OptionsPage {
@@ -25,8 +28,11 @@ struct OptionsPage {
     facts: Vec<(&'static str, String)>,
     made: Time,
     has_records: bool,
-    /// The sentence about the dead letters that outlast the queue, with a leading space.
-    dead_letters: String,
+    /// The sentence about the dead letters of other queues among its messages, with a leading
+    /// space. Empty if it is no named dead letter queue.
+    held_letters: String,
+    /// The same about its own dead letters, which outlast the queue.
+    own_letters: String,
 }
 
 /// The options of a queue
@@ -51,11 +57,8 @@ pub(super) async fn options(
         ("Positions", format!("{} to {}", count(queue.first_seq), count(queue.next_seq))),
         ("Size", bytes(queue.bytes)),
     ];
-    let dead_letters = match queue_option::dead_letter_queue(&given) {
-        _ if is_dlq => String::new(),
-        Some(named) => format!(" Its dead letters stay in {named}."),
-        None => format!(" Its dead letters stay in {queue_name}{}.", name::DLQ_SUFFIX),
-    };
+    let held_letters = held_letters(&visit, &queue_name).await;
+    let own_letters = own_letters(&visit, &queue_name, &given).await;
     let mut shown = views(&given);
     shown.retain(|option| applies(option.name, head.is_stream, is_dlq));
     let defaults = views(&defaults(&visit, given.mode.as_deref()));
@@ -76,8 +79,33 @@ pub(super) async fn options(
         facts,
         made: Time::at(queue.created_at_ms),
         has_records: queue.records.is_some(),
-        dead_letters,
+        held_letters,
+        own_letters,
     }))
+}
+
+async fn held_letters(visit: &Visit, queue: &str) -> String {
+    let mut sources = visit.sources(queue, SOURCES_MAX + 1).await;
+    if sources.is_empty() {
+        return String::new();
+    }
+    let others = if sources.len() > SOURCES_MAX { " and others" } else { "" };
+    sources.truncate(SOURCES_MAX);
+    format!(" The messages include the dead letters of {}{others}.", sources.join(", "))
+}
+
+async fn own_letters(visit: &Visit, queue: &str, options: &wire::QueueOptions) -> String {
+    let own = format!("{queue}{}", name::DLQ_SUFFIX);
+    let mut holders = Vec::new();
+    for holder in [queue_option::dead_letter_queue(options), Some(&own)].into_iter().flatten() {
+        if visit.broker().queue(holder).await.is_some() {
+            holders.push(holder);
+        }
+    }
+    if holders.is_empty() {
+        return String::new();
+    }
+    format!(" Its own dead letters stay in {}.", holders.join(" and "))
 }
 
 /// Returns the options of a new queue of this mode, or of the broker's default mode.

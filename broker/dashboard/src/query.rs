@@ -48,6 +48,14 @@ impl Query {
         query
     }
 
+    /// Returns whether the search of a queue with this contract evaluates `typed` as an expression,
+    /// without an error.
+    pub(super) fn is_valid_expression(typed: &str, contract: &Contract) -> bool {
+        let Query { condition, .. } =
+            Query::parse(typed.to_owned(), |text| is_expression(text, true));
+        !condition.is_empty() && contract.filter(&condition).is_ok()
+    }
+
     fn parse(typed: String, is_condition: impl Fn(&str) -> bool) -> Query {
         let mut query = Query::default();
         match typed.trim_start().split_once(':').filter(|(_, value)| !value.trim().is_empty()) {

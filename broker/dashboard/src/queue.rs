@@ -293,8 +293,10 @@ async fn show(
     let options = queue.options.clone().unwrap_or_default();
     let mut publishers = Vec::new();
     let mut refusals = Vec::new();
-    if may_look {
+    if visit.may_check(&name) {
         publishers = services::names(visit.clients(Some(&name)).await?, "publish");
+    }
+    if may_look {
         refusals = refusals::of(&mut visit, &name).await?;
     }
     let more_publishers = publishers.split_off(publishers.len().min(PUBLISHERS)).len();

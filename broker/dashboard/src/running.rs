@@ -31,7 +31,7 @@ pub(super) async fn with_progress(visit: &mut Visit, queue: &str) -> Vec<Running
         max: EXAMINED_MAX,
         ..wire::MessageList::default()
     };
-    let page = visit.try_ask(op::MessageList, &request).await.unwrap_or_default();
+    let page = visit.try_ask_masked(op::MessageList, &request).await.unwrap_or_default();
     let job = |state: wire::MessageState| {
         Some(RunningJob {
             seq: state.seq,

@@ -275,9 +275,7 @@ async fn window(
     let is_whole = match messages.last() {
         None => true,
         Some(last) if last.seq + 1 >= end => true,
-        Some(last) => {
-            peek(visit, queue, last.seq + 1, 1).await?.first().is_none_or(|next| next.seq >= end)
-        }
+        Some(last) => next_stored(visit, queue, last.seq + 1).await?.is_none_or(|next| next >= end),
     };
     messages.retain(|message| message.seq < end);
     Ok(is_whole.then_some(messages))
@@ -296,8 +294,8 @@ pub(super) async fn page_before(
     let mut high = before;
     let mut probe = before.saturating_sub(1);
     while low + 1 < high {
-        match peek(visit, &queue.name, probe, 1).await?.first().filter(|next| next.seq < before) {
-            Some(next) => low = next.seq,
+        match next_stored(visit, &queue.name, probe).await?.filter(|next| *next < before) {
+            Some(next) => low = next,
             None => high = probe,
         }
         probe = low.midpoint(high);
@@ -312,15 +310,27 @@ pub(super) async fn peek(
     from_seq: u64,
     max: u32,
 ) -> Result<Vec<wire::Delivered>, ErrorPage> {
-    let peek = wire::Peek {
+    Ok(visit.ask(op::Peek, &peek_request(queue, from_seq, max)).await?.messages)
+}
+
+/// Returns the first position from `from_seq` on that has a message.
+async fn next_stored(
+    visit: &mut Visit,
+    queue: &str,
+    from_seq: u64,
+) -> Result<Option<u64>, ErrorPage> {
+    let peeked = visit.try_ask_masked(op::Peek, &peek_request(queue, from_seq, 1)).await;
+    Ok(peeked.map_err(|error| visit.refused(error))?.messages.first().map(|message| message.seq))
+}
+
+fn peek_request(queue: &str, from_seq: u64, max: u32) -> wire::Peek {
+    wire::Peek {
         queue: queue.to_owned(),
         from_seq,
         max,
         with_copies: true,
         ..wire::Peek::default()
-    };
-    let peeked = visit.ask(op::Peek, &peek).await?;
-    Ok(peeked.messages)
+    }
 }
 
 #[cfg(test)]

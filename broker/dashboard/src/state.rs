@@ -7,6 +7,10 @@ use qwerq_proto::{name, op, wire};
 use super::queue_head::QueueHead;
 use super::visit::Visit;
 
+/// Maximum number of steps to count the dead letters of a queue that has or is a named dead letter
+/// queue. Each of the two queues that may hold them takes at least one.
+const COUNTING_STEPS_MAX: usize = 4;
+
 /// A stage in a message's lifecycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
@@ -124,11 +128,7 @@ impl Counts {
             // Only the dead letters themselves show which queue they came from.
             has_more_dead = true;
         } else if head.shares_dead_letters {
-            let request =
-                wire::DeadLetters { queue: queue.name.clone(), ..wire::DeadLetters::default() };
-            let step = visit.try_ask(op::DeadLettersByError, &request).await.unwrap_or_default();
-            dead = step.kinds.iter().map(|kind| kind.count).sum();
-            has_more_dead = step.next_seq.is_some();
+            (dead, has_more_dead) = count_dead_letters(visit, &queue.name).await;
         }
 
         let stored = queue.depth.saturating_sub(queue.delayed);
@@ -174,4 +174,17 @@ impl Counts {
         let usual = if State::Stored.applies_to(head) { State::Stored } else { State::Waiting };
         self.occupied(head).first().copied().unwrap_or(usual)
     }
+}
+
+/// Returns how many dead letters a few steps find, and whether there may be more.
+async fn count_dead_letters(visit: &mut Visit, queue: &str) -> (u64, bool) {
+    let mut request = wire::DeadLetters { queue: queue.to_owned(), ..wire::DeadLetters::default() };
+    let mut count = 0;
+    for _ in 0..COUNTING_STEPS_MAX {
+        let step = visit.try_ask_masked(op::DeadLettersByError, &request).await.unwrap_or_default();
+        count += step.kinds.iter().map(|kind| kind.count).sum::<u64>();
+        let Some(next) = step.next_seq else { return (count, false) };
+        request.from_seq = next;
+    }
+    (count, true)
 }

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use prost_reflect::MessageDescriptor;
-use qwerq_broker::front_end::{Broker, Caller, LocalSession, Role};
+use qwerq_broker::front_end::{Broker, Caller, LocalSession, QueueNames, Role};
 use qwerq_broker::token::Right;
 use qwerq_http::HttpState;
 use qwerq_http::dashboard::{Problem, caller};
+use qwerq_proto::mask::Reveal;
 use qwerq_proto::op::Operation;
 use qwerq_proto::{ErrorCode, op, wire};
 use qwerq_web::peer::Peer;
@@ -26,6 +27,8 @@ pub(super) const EVERY_QUEUE: &str = "*";
 /// The context of one page request.
 pub(super) struct Visit {
     session: LocalSession,
+    /// A second session for a page with real values, opened on first use. It keeps the masks.
+    masked: Option<LocalSession>,
     appearance: Appearance,
     state: HttpState,
 }
@@ -42,7 +45,7 @@ impl FromRequestParts<HttpState> for Visit {
         let appearance = appearance.in_cluster(session.broker().config().cluster.is_some());
         let appearance = appearance
             .encrypted(parts.extensions.get::<Peer>().is_some_and(|peer| peer.is_encrypted));
-        Ok(Visit { session, appearance, state: state.clone() })
+        Ok(Visit { session, masked: None, appearance, state: state.clone() })
     }
 }
 
@@ -63,6 +66,23 @@ impl Visit {
         request: &O::Request,
     ) -> Result<O::Reply, wire::Error> {
         self.session.ask(operation, request).await
+    }
+
+    /// Like [`Visit::try_ask`], for a request whose messages the page does not show. It reveals
+    /// nothing, so it adds no record to the audit trail.
+    pub(super) async fn try_ask_masked<O: Operation>(
+        &mut self,
+        operation: O,
+        request: &O::Request,
+    ) -> Result<O::Reply, wire::Error> {
+        if self.caller().reveal == Reveal::Never {
+            return self.try_ask(operation, request).await;
+        }
+        let masked = self.masked.get_or_insert_with(|| {
+            let caller = Caller { reveal: Reveal::Never, ..Caller::clone(self.session.caller()) };
+            self.state.session(Arc::new(caller), "dashboard")
+        });
+        masked.ask(operation, request).await
     }
 
     /// Fails unless the visitor has the permission that the page's actions need.
@@ -129,7 +149,7 @@ impl Visit {
         self.caller().principal.may(right, EVERY_QUEUE)
     }
 
-    /// Returns the clients of one queue, or of all queues that the visitor may look at.
+    /// Returns the clients of one queue, or of all queues that the visitor may check.
     pub(super) async fn clients(
         &mut self,
         queue: Option<&str>,
@@ -140,6 +160,19 @@ impl Visit {
     /// Returns whether the visitor may see the messages of a queue, and not only its counts.
     pub(super) fn may_look(&self, queue: &str) -> bool {
         self.caller().principal.may(Right::Look, queue)
+    }
+
+    /// Returns whether the visitor may see the clients of a queue, and which contract versions its
+    /// messages have.
+    pub(super) fn may_check(&self, queue: &str) -> bool {
+        self.caller().principal.may(Right::Check, queue)
+    }
+
+    /// Returns the first `limit` queues that use `queue` as their named dead letter queue.
+    pub(super) async fn sources(&self, queue: &str, limit: usize) -> Vec<Arc<str>> {
+        let dead_letter_queue = Some(queue.to_owned());
+        let wanted = QueueNames { dead_letter_queue, limit, ..QueueNames::default() };
+        self.broker().queue_names(self.caller(), wanted).await
     }
 
     /// Returns the state shared with the API's handlers.

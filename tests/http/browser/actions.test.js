@@ -46,7 +46,7 @@ test("a double click publishes once, and so does a repeat after a lost response"
   await press(page, /^Publish$/);
   await page.getByText("may or may not have taken effect").waitFor();
   await press(page, /^Publish$/);
-  await page.getByText("A duplicate").waitFor();
+  await page.getByText("Your earlier attempt was published").waitFor();
   assert.deepEqual(
     (await stored("once")).map((it) => it.payload_text),
     ["run", "clicked", "lost"],
@@ -66,9 +66,6 @@ test("a purge counts when it asks, and keeps the messages that arrive later", as
   await confirm(page, "500 now", "purged");
   await notice(page, "Purged: 500.");
   assert.equal((await api("GET", "/queues/purged")).depth, 8);
-
-  await press(page, "Delete");
-  await page.getByRole("dialog").getByText("Its dead letters stay in purged.dlq.").waitFor();
 });
 
 test("a button acts on its own dead letter, also if another has the same id", async (t) => {
@@ -240,4 +237,76 @@ test("Run now asks before it repeats a run whose response was lost", async (t) =
   await notice(page, "published its message");
   assert.equal((await stored("lost")).length, 3);
   assert.match(problems.splice(0).join(), /ERR_FAILED/);
+});
+
+test("Stop ends a rate-limited redrive, and the page says how many have moved", async (t) => {
+  await fill("stopped", 200);
+  await settle("reject", "stopped");
+  const { page } = await visit(t, "/queues/stopped?state=dead");
+  let sent = 0;
+  // Stop is pressed while the second request is on its way.
+  await page.route("**/redrive", async (route) => {
+    if (++sent === 2) await page.getByRole("button", { name: "Stop" }).click();
+    await route.continue();
+  });
+  await press(page, "Redrive all of them");
+  await confirm(page, "This redelivers 200", "10/s");
+  await notice(page, "The redrive is stopped.");
+  await screenshot(page, "stopped-redrive");
+
+  const { depth } = await api("GET", "/queues/stopped");
+  assert.equal(sent, 2);
+  assert.ok(depth >= 2 && depth <= 12, `${depth} dead letters have moved in two requests`);
+  await notice(page, `Redriven: ${depth}.`);
+  assert.equal((await api("GET", "/queues/stopped.dlq")).depth, 200 - depth);
+});
+
+test("the destination also applies to a redrive from another page", async (t) => {
+  await deadLetters("diverted", [{ payload_text: "x" }]);
+  await api("PUT", "/queues/elsewhere", {});
+  const { page } = await visit(t, "/queues/diverted?state=dead");
+  await page.getByText("Destination").click();
+  await page.getByLabel("To another queue").fill("elsewhere");
+  await page.goto("/queues/diverted?state=waiting");
+  await page.locator(".troubles").getByText("More", { exact: false }).first().click();
+  await press(page, /^Redrive/);
+  await confirm(page, "They go to elsewhere.");
+  await notice(page, "Redriven: 1.");
+  assert.equal((await stored("elsewhere")).length, 1);
+});
+
+test("null in an editor is refused, and redrives nothing", async (t) => {
+  await typed("nulled");
+  await deadLetters("nulled", [{ body: { id: "wrong" } }]);
+  const { page } = await visit(t, "/queues/nulled?state=dead");
+  await page.locator("#letter-0 summary").click();
+  await page.getByLabel("Payload, as JSON").fill(" null ");
+  await press(page, "Redrive as edited");
+  await page.locator("output[data-kind=bad]").getByText("is not a message").waitFor();
+  assert.equal((await letters("nulled")).length, 1);
+});
+
+test("a page from before the first contract sends its JSON as a message", async (t) => {
+  await api("PUT", "/queues/early", {});
+  const { page } = await visit(t, "/queues/early/publish");
+  const { page: schedules } = await visit(t, "/queues/early/schedules");
+  await typed("early");
+
+  await page.getByLabel("Payload as text").fill("plain text");
+  await press(page, /^Publish$/);
+  await page.getByText("The queue has a contract now").waitFor();
+  await page.getByLabel("Payload as text").fill('{"id": "o-1"}');
+  await press(page, /^Publish$/);
+  await page.getByText("Published as 0").waitFor();
+
+  await schedules.getByLabel("Name").fill("daily");
+  await schedules.getByLabel(/^Or an interval/).fill("1d");
+  await schedules.getByLabel("Message, as text").fill('{"id": "o-2"}');
+  await press(schedules, "Create schedule");
+  await notice(schedules, "The schedule daily is ready.");
+  await api("POST", "/queues/early/schedules/daily/run", {});
+  assert.deepEqual(
+    (await stored("early")).map((it) => it.body),
+    [{ id: "o-1" }, { id: "o-2" }],
+  );
 });

@@ -497,7 +497,7 @@ test("a queue that can be called says whether somebody answers, and one that ref
   const troubles = (queue) => page.locator(`tr[data-queue="${queue}"] [data-troubles]`).innerText();
   assert.equal(await troubles("pricing.quote"), "no responder");
   assert.equal(await troubles("refusing"), "2 refused in 10 min");
-  assert.equal(await troubles("unheard"), "never consumed, 1 waiting");
+  assert.equal(await troubles("unheard"), "no group, 1 waiting");
   await page.goto("/queues/pricing.quote/consumers");
   assert.match(await page.locator("#explained").innerText(), /No responder is connected/);
 });
@@ -620,7 +620,7 @@ test("a contract is checked by pasting it, registered, compared, rolled back and
   await page.getByRole("button", { name: "Roll back to v1" }).click();
   await confirm(page, "contract");
   // Version 1 lacks a field that version 2 has, and the rule wants it reserved.
-  await page.locator("output[data-kind=bad]").getByText("breaks the rule").waitFor();
+  await page.locator("#notices [data-kind=bad]").getByText("breaks the rule").waitFor();
   await page.getByRole("button", { name: "Copy" }).first().click();
   await page.getByRole("button", { name: /Copied|Selected/ }).waitFor();
   await page.goto("/queues/contract/contract");
@@ -643,7 +643,7 @@ test("a queue is made, changed, emptied and deleted", async (t) => {
   await page.getByRole("button", { name: "Create" }).click();
   await page.waitForURL("**/queues/made.here");
   assert.equal((await api("GET", "/queues/made.here")).options.visibility_timeout_ms, 90_000);
-  await page.getByRole("link", { name: "Options" }).click();
+  await leads(page, () => page.getByRole("link", { name: "Options" }).click());
   await page.locator("[name=max_deliveries]").fill("0");
   await page.getByRole("button", { name: "Save changes" }).click();
   await page.getByText("max_deliveries: '0' is not a positive whole number").waitFor();
@@ -683,7 +683,7 @@ test("a schedule is created, paused, resumed, run, changed and deleted", async (
   }
   const { messages } = await api("GET", "/queues/reports/messages");
   assert.deepEqual(messages.map((message) => message.body), [{ totalCents: "9007199254740993" }]);
-  await page.getByRole("link", { name: "leap" }).click();
+  await leads(page, () => page.getByRole("link", { name: "leap" }).click());
   await page.getByText("Empty fields keep their current values").waitFor();
   await page.getByLabel(/^Cron expression/).fill("0 4 29 2 *");
   await page.getByRole("button", { name: "Save changes" }).click();

@@ -221,7 +221,7 @@ test("the remedies end the blocked key and the dead letters", async (t) => {
   await dialog.getByText(/^qwer-q dlq redrive refunds --reason rejected --error 'no such payment .*' --until \S+ --count \d+ --rate 8\/s$/).waitFor();
   await page.keyboard.press("Enter");
   await notice(page, `Redriven: ${count}.`);
-  assert.deepEqual(rates, ["8/s"]);
+  assert.deepEqual([...new Set(rates)], ["8/s"]);
   // Then one at a rate that would take half an hour.
   const left = async () => Number(await kinds.last().locator(".num").innerText());
   const before = await left();

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { leads } from "./harness.js";
 import {
   PROTO,
   api,
@@ -165,4 +166,58 @@ test("the form takes a message exactly, or not at all", async (t) => {
   await press(page, /^Publish$/);
   await page.getByText("Published as 0").waitFor();
   assert.deepEqual((await stored("exact"))[0].body, { note: "" });
+});
+
+test("an edit in a row that a search has appended outlasts an action", async (t) => {
+  const messages = Array.from({ length: 60 }, (_, at) => ({ payload_text: `needle ${at}` }));
+  await deadLetters("appended", messages);
+  const { page } = await visit(t, "/queues/appended?state=dead&q=needle");
+  await page.getByRole("link", { name: "Search further" }).click();
+  await page.locator("#letter-40 summary").click();
+  await page.locator("#payload-40").fill("corrected");
+  await page.locator("#letter-0 summary").click();
+  await press(page, "Redrive unchanged");
+  await notice(page, "Redriven: 1.");
+  assert.equal(await page.locator("#payload-40").inputValue(), "corrected");
+
+  // The search puts the other rows around it.
+  await page.getByRole("link", { name: "Search further" }).click();
+  await page.locator("#letter-50").waitFor();
+  assert.deepEqual(
+    await page.locator("#dead-list .seq").allInnerTexts(),
+    Array.from({ length: 50 }, (_, at) => String(at + 1)),
+  );
+  await page.locator("#letter-40").getByText("Redrive as edited").click();
+  await page.locator("#letter-40").waitFor({ state: "detached" });
+  assert.equal((await stored("appended")).at(-1)?.payload_text, "corrected");
+});
+
+test("a message outlasts a visit to another page, until it is published", async (t) => {
+  await typed("unsent");
+  const { page } = await visit(t, "/queues/unsent/publish");
+  const id = page.locator("[data-name=id]").getByRole("textbox");
+  const awayAndBack = async () => {
+    await leads(page, () => page.getByRole("link", { name: "Contract", exact: true }).click());
+    await page.goBack();
+  };
+  await id.fill("o-1");
+  await page.getByLabel("Ordering key").fill("ada");
+  await press(page, "Add a header");
+  await page.getByLabel("Header name").fill("tenant");
+  await page.getByLabel("Header value").fill("acme");
+  await awayAndBack();
+
+  // A row that was left empty is no header.
+  await press(page, "Add a header");
+  await press(page, /^Publish$/);
+  await page.getByText("Published as 0").waitFor();
+  const [{ body, ordering_key: key, headers }] = await stored("unsent");
+  assert.deepEqual([body, key, headers], [{ id: "o-1" }, "ada", { tenant: "acme" }]);
+  await awayAndBack();
+  assert.equal(await id.inputValue(), "");
+
+  await id.fill("a secret");
+  await page.goto("/");
+  await leads(page, () => page.getByRole("button", { name: "Sign out" }).click());
+  assert.doesNotMatch(await page.evaluate(() => JSON.stringify(sessionStorage)), /a secret/);
 });

@@ -29,7 +29,12 @@ test("a page says that its login has ended, keeps its input, and goes on after t
   assert.deepEqual(await axeViolations(page, undefined), []);
   await screenshot(page, "login-ended");
 
-  await page.request.post("/api/v1/login", { data: { token: broker.token } });
+  const opened = page.context().waitForEvent("page");
+  await page.getByRole("link", { name: "Sign in again" }).click();
+  const other = await opened;
+  await other.waitForURL(/login/);
+  await other.getByLabel("Token").fill(broker.token);
+  await other.getByRole("button", { name: "Sign in" }).click();
   await page.locator("#live[data-state=live]").waitFor();
   assert.equal(await page.locator("#stale").isVisible(), false);
   assert.equal(await page.getByLabel("Which", { exact: true }).inputValue(), "a draft");
