@@ -962,6 +962,15 @@ pub struct SchemaGet {
     /// Find the version by its fingerprint instead.
     #[prost(bytes = "bytes", tag = "3")]
     pub fingerprint: ::prost::bytes::Bytes,
+    /// Reply with the digests of its files instead of their content. Queues often share files.
+    #[prost(bool, tag = "4")]
+    pub digests_only: bool,
+    /// Leave out the .proto source files, or their digests.
+    #[prost(bool, tag = "5")]
+    pub omits_sources: bool,
+    /// Reply with nothing but the version's descriptor or source file that has this digest.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub file_digest: ::prost::bytes::Bytes,
 }
 /// SCHEMA_RESPONSE: the reply to SCHEMA_REGISTER, SCHEMA_GET, SCHEMA_ACTIVATE and SCHEMA_RETIRE.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1016,6 +1025,25 @@ pub struct SchemaResponse {
     /// In the reply to SCHEMA_GET: the removed fields whose JSON key the version itself does not explain.
     #[prost(message, repeated, tag = "16")]
     pub removed_fields: ::prost::alloc::vec::Vec<RemovedField>,
+    /// SCHEMA_GET with `digests_only`: the SHA-256 hash of each file of the descriptor set, in order.
+    #[prost(bytes = "bytes", repeated, tag = "17")]
+    pub file_digests: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// SCHEMA_GET with `digests_only`: the .proto source files.
+    #[prost(message, repeated, tag = "18")]
+    pub source_digests: ::prost::alloc::vec::Vec<SourceDigest>,
+    /// SCHEMA_GET with `file_digest`: a `google.protobuf.FileDescriptorProto`, or the text of a source.
+    #[prost(bytes = "bytes", tag = "19")]
+    pub file: ::prost::bytes::Bytes,
+}
+/// A .proto file without its text.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourceDigest {
+    /// The name by which other files import it.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// The SHA-256 hash of its text.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
 }
 /// A field that an earlier version had, with a `json_name` or in a oneof.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

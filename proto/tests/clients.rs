@@ -24,12 +24,13 @@ const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error Parts Part PublishIte
     SchemaList SchemaListResponse FieldDescriptor TypeDescriptor Descriptors";
 
 /// The last field that the Python client reads of these messages. It skips the others.
-const PYTHON_LAST_FIELDS: [(&str, u32); 7] = [
+const PYTHON_LAST_FIELDS: [(&str, u32); 8] = [
     ("QueueInfo", 10),
     ("ClusterMember", 3),
     ("ClusterStatusResponse", 12),
     ("Control", 6),
     ("Controls", 2),
+    ("SchemaGet", 3),
     ("SchemaVersion", 10),
     ("SchemaResponse", 3),
 ];

@@ -11,6 +11,8 @@ mod committed;
 mod concurrent;
 // Downloaded contracts that contradict each other.
 mod conflicts;
+// How much `gen`, `export` and `apply` download if queues share files.
+mod downloads;
 // `strict = true` in Go.
 mod go_strict;
 // `qwer-q dev`, and qwerq.toml in a parent folder.

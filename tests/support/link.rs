@@ -23,6 +23,8 @@ struct State {
     /// The bytes per second on each connection, or `None` for no limit.
     speed: Option<u32>,
     streams: Vec<TcpStream>,
+    /// The bytes that have passed in both directions.
+    traffic: usize,
 }
 
 impl Link {
@@ -66,6 +68,11 @@ impl Link {
         self.state.lock().expect("no panic").speed = Some(speed);
     }
 
+    /// Returns the bytes that have passed in both directions since the last call.
+    pub fn take_traffic(&self) -> usize {
+        std::mem::take(&mut self.state.lock().expect("no panic").traffic)
+    }
+
     fn is_cut(&self) -> bool {
         self.state.lock().expect("no panic").cut
     }
@@ -102,6 +109,7 @@ impl Link {
     fn pump(&self, mut from: TcpStream, mut to: TcpStream) {
         let mut bytes = vec![0; 64 << 10];
         while let Ok(read @ 1..) = from.read(&mut bytes) {
+            self.state.lock().expect("no panic").traffic += read;
             let speed = self.state.lock().expect("no panic").speed;
             if let Some(speed) = speed {
                 let size = u32::try_from(read).expect("the buffer is small");

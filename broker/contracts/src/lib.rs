@@ -73,6 +73,7 @@ pub use self::{
         option_order::with_sorted_options,
         pool::{PoolError, descriptor_pool, message_descriptor},
         rules::{Breach, breaches, place},
+        split as files_of_set,
     },
     filter::{Filter, FilterConflict},
     lane_field::{LaneField, NoLaneField},

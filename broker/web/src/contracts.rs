@@ -217,7 +217,8 @@ impl TypeCache {
         let get = wire::SchemaGet {
             queue: queue.to_owned(),
             version: version.version,
-            fingerprint: Bytes::new(),
+            omits_sources: true,
+            ..wire::SchemaGet::default()
         };
         let schema = session.ask(op::SchemaGet, &get).await?;
         let _turn = self.loading[schema.descriptor_set.len() % LOAD_LOCKS].lock().await;
@@ -308,7 +309,7 @@ fn violation(error: &JsonError) -> wire::Error {
 
 fn build(set: &[u8], memory_bytes: u64) -> Result<Files, String> {
     let pool = descriptor_pool(set).map_err(|error| error.to_string())?;
-    // The set may be a slice of a reply that also has the sources.
+    // The set may be a slice of a larger buffer.
     Ok(Files { set: Bytes::copy_from_slice(set), pool, memory_bytes })
 }
 

@@ -346,9 +346,12 @@ type wireSourceFile struct {
 }
 
 type wireSchemaGet struct {
-	Queue       string `wire:"1,queue"`
-	Version     uint32 `wire:"2,version"`
-	Fingerprint []byte `wire:"3,fingerprint"`
+	Queue        string `wire:"1,queue"`
+	Version      uint32 `wire:"2,version"`
+	Fingerprint  []byte `wire:"3,fingerprint"`
+	DigestsOnly  bool   `wire:"4,digests_only"`
+	OmitsSources bool   `wire:"5,omits_sources"`
+	FileDigest   []byte `wire:"6,file_digest"`
 }
 
 type wireSchemaResponse struct {
@@ -368,6 +371,14 @@ type wireSchemaResponse struct {
 	SchemaMode       string               `wire:"14,schema_mode"`
 	Harms            []*wireHarm          `wire:"15,harms"`
 	RemovedFields    []*wireRemovedField  `wire:"16,removed_fields"`
+	FileDigests      [][]byte             `wire:"17,file_digests"`
+	SourceDigests    []*wireSourceDigest  `wire:"18,source_digests"`
+	File             []byte               `wire:"19,file"`
+}
+
+type wireSourceDigest struct {
+	Path   string `wire:"1,path"`
+	Digest []byte `wire:"2,digest"`
 }
 
 type wireRemovedField struct {

@@ -24,6 +24,7 @@ use super::record::Settings;
 use super::registry::Registry;
 use super::report::Report;
 use super::{PLANS_MAX, drift, offline, wanted};
+use crate::broker::downloads::Downloads;
 use crate::commands::r#gen::inference::{self, RequiredFields};
 use crate::failure::Failure;
 
@@ -77,7 +78,8 @@ impl StartFile {
 
     async fn run(&self, broker: &Broker) -> Result<(), Failure> {
         let client = connect(broker).await?;
-        let run = Run::new(Registry::Live(&client), &self.required);
+        let downloads = Downloads::with_sources(&client);
+        let run = Run::new(Registry::Live(&downloads), &self.required);
         let mut report = Report::to_log(&self.path);
         let mut queues = self.queues.clone();
         let mut skipped: Vec<Skipped> = Vec::new();

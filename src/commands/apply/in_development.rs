@@ -7,6 +7,7 @@ use super::force::Force;
 use super::plan::{Run, TakeOver};
 use super::registry::Registry;
 use super::report::Report;
+use crate::broker::downloads::Downloads;
 use crate::broker::{self, BrokerArgs};
 use crate::commands::r#gen::inference::RequiredFields;
 use crate::commands::r#gen::repository;
@@ -26,12 +27,13 @@ pub(crate) fn run(config: &Path, broker: &BrokerArgs) -> Result<(), Failure> {
     broker::block_on(async {
         let client = broker.connect_with(qwerq::Reveal::IfPermitted).await?;
         let required = RequiredFields::new();
+        let downloads = Downloads::with_sources(&client);
         let run = Run {
             forced: Force(&all),
             take_over: TakeOver(&all),
             prunes: true,
             is_development: true,
-            ..Run::new(Registry::Live(&client), &required)
+            ..Run::new(Registry::Live(&downloads), &required)
         };
         super::apply(&client, &run, &queues, &mut report).await
     })

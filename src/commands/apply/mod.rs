@@ -43,6 +43,7 @@ use self::plan::{Plan, Run, TakeOver, Undeclared};
 use self::registry::Registry;
 use self::report::Report;
 pub(super) use self::report::annotation;
+use crate::broker::downloads::Downloads;
 use crate::broker::setup::{self, Found};
 use crate::broker::{self, BrokerArgs};
 use crate::commands::r#gen::inference;
@@ -120,6 +121,7 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
 
     broker::block_on(async {
         let client = args.broker.connect_with(Reveal::IfPermitted).await?;
+        let downloads = Downloads::with_sources(&client);
         let run = Run {
             forced: Force(&args.force),
             take_over,
@@ -127,7 +129,7 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
             is_dry: args.dry_run || args.check,
             is_check: args.check,
             prunes: args.prune,
-            ..Run::new(Registry::Live(&client), &required)
+            ..Run::new(Registry::Live(&downloads), &required)
         };
         apply(&client, &run, &queues, &mut report).await
     })

@@ -3,16 +3,17 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use qwerq::{Client, ErrorCode, Schema, SchemaVersion, SourceFile};
+use qwerq::{Client, Schema, SchemaVersion, SourceFile};
 use qwerq_broker::change::Offline;
 use qwerq_contracts::{Answer, Fingerprint};
 use qwerq_proto::wire;
 
 use super::wanted;
+use crate::broker::downloads::Downloads;
 
 #[derive(Clone, Copy)]
 pub(super) enum Registry<'a> {
-    Live(&'a Client),
+    Live(&'a Downloads<'a>),
     /// There is no broker. The contracts of these queues count as registered.
     Offline(&'a [wanted::Queue], &'a RefCell<Offline>),
 }
@@ -49,14 +50,14 @@ impl Stored {
 impl<'a> Registry<'a> {
     pub(super) fn client(self) -> Option<&'a Client> {
         match self {
-            Registry::Live(client) => Some(client),
+            Registry::Live(downloads) => Some(downloads.client()),
             Registry::Offline(..) => None,
         }
     }
 
     pub(super) async fn define(self, define: &wire::Define) -> Result<wire::Defined, qwerq::Error> {
         match self {
-            Registry::Live(client) => client.define(define).await,
+            Registry::Live(downloads) => downloads.client().define(define).await,
             Registry::Offline(_, queues) => Ok(queues.borrow_mut().define(define)?),
         }
     }
@@ -64,9 +65,9 @@ impl<'a> Registry<'a> {
     /// Fetches a version that the queue is known to have.
     pub(super) async fn get(self, queue: &str, version: u32) -> Result<Stored, qwerq::Error> {
         match self {
-            Registry::Live(client) => {
+            Registry::Live(downloads) => {
                 let Schema { version, descriptor_set, sources, .. } =
-                    client.schema(queue, Some(version)).await?;
+                    downloads.get(queue, version).await?;
                 Ok(Stored { version, descriptor_set, sources })
             }
             Registry::Offline(queues, _) => {
@@ -87,12 +88,8 @@ impl<'a> Registry<'a> {
         if active.fingerprint == fingerprint[..] {
             return Ok(Some(active.version));
         }
-        let Some(client) = self.client() else { return Ok(None) };
-        match client.schema_by_fingerprint(queue, fingerprint).await {
-            Ok(schema) => Ok(Some(schema.version.version)),
-            Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => Ok(None),
-            Err(error) => Err(error),
-        }
+        let Registry::Live(downloads) = self else { return Ok(None) };
+        Ok(downloads.version_with(queue, fingerprint).await?.map(|it| it.version))
     }
 
     /// Lists the versions of a queue that has a contract.

@@ -18,8 +18,8 @@ use qwerq::Schema;
 use qwerq_codegen::config::{CONFIG, matches};
 use qwerq_proto::name;
 
-use crate::broker::setup::{self, pipelined};
-use crate::broker::{self, BrokerArgs};
+use crate::broker::downloads::Downloads;
+use crate::broker::{self, BrokerArgs, setup};
 use crate::failure::Failure;
 use crate::output::{Output, note};
 
@@ -137,10 +137,7 @@ async fn read(args: &ExportArgs) -> Result<(setup::Found, BTreeMap<String, Schem
 
     let active = queues.values().filter_map(|queue| queue.info.contract.as_ref());
     let mut contracts = BTreeMap::new();
-    for schema in
-        pipelined(active.map(|active| client.schema(&active.queue, Some(active.version)))).await
-    {
-        let schema = schema?;
+    for schema in Downloads::with_sources(&client).all(active).await? {
         contracts.insert(schema.version.queue.clone(), schema);
     }
     client.close().await?;

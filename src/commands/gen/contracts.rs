@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use qwerq::SourceFile;
+use qwerq::{Client, Schema, SourceFile};
 use qwerq_codegen::compile::Breach;
 use qwerq_codegen::config::Config;
 use qwerq_codegen::contract::{ContractSource, TypeSource};
@@ -23,6 +23,7 @@ use qwerq_proto::wire::SchemaRegister;
 use super::repository::registration;
 use super::{failure, routers, warn};
 use crate::broker::BrokerArgs;
+use crate::broker::downloads::Downloads;
 use crate::failure::Failure;
 use crate::output;
 
@@ -94,12 +95,12 @@ impl Input {
     }
 }
 
-/// Downloads the active contract and the declared groups of each wanted queue. `known` has the
-/// groups from an earlier run.
+/// Downloads the active contract and the declared groups of each wanted queue. `lock` has the files
+/// and the groups from an earlier run.
 pub(super) async fn of_broker(
     broker: &BrokerArgs,
     wants: impl Fn(&str) -> bool,
-    known: &Groups,
+    lock: &Lock,
 ) -> Result<Input, Failure> {
     let client = broker.connect().await?;
     let mut versions = client.list_schemas().await?;
@@ -110,8 +111,7 @@ pub(super) async fn of_broker(
         versions.iter().map(|version| (version.queue.clone(), version.registered_at_ms)).collect();
 
     let mut contracts = Vec::new();
-    for version in versions {
-        let schema = client.schema(&version.queue, Some(version.version)).await?;
+    for Schema { version, descriptor_set, .. } in downloads(&client, lock).all(&versions).await? {
         let fingerprint = <[u8; 32]>::try_from(&*version.fingerprint).map_err(|_| {
             Failure::failed(format!("the fingerprint of {} is not 32 bytes long", version.queue))
         })?;
@@ -122,13 +122,13 @@ pub(super) async fn of_broker(
             reply_type: Some(version.reply_type).filter(|name| !name.is_empty()),
             result_type: Some(version.result_type).filter(|name| !name.is_empty()),
             fingerprint,
-            descriptor_set: schema.descriptor_set,
+            descriptor_set,
         });
     }
 
     client.close().await?;
     let mut of_broker = Groups::new();
-    for (queue, groups) in known {
+    for (queue, groups) in &lock.groups.of_broker {
         // A queue with a contract exists, so if it is not listed, the token may not inspect it.
         if contracts.iter().any(|contract| contract.queue == *queue)
             && !queues.iter().any(|listed| listed.name == *queue)
@@ -156,6 +156,11 @@ pub(super) async fn of_broker(
         registered_at_ms,
         ..Input::new(contracts)
     })
+}
+
+/// Returns the means to download the descriptors that `lock` lacks.
+pub(super) fn downloads<'a>(client: &'a Client, lock: &Lock) -> Downloads<'a> {
+    Downloads::of_descriptors(client, lock.contracts().iter().map(|it| &it.descriptor_set))
 }
 
 /// Loads a directory of .proto files. With `all_types`, it includes types that no queue uses.
@@ -268,7 +273,10 @@ impl Linked {
     }
 
     pub(super) fn files(&mut self, contract: &ContractSource) -> Result<&StoredFiles, Failure> {
-        let set = &contract.descriptor_set;
+        self.of_set(&contract.descriptor_set).map_err(|error| refused(contract, &error))
+    }
+
+    pub(super) fn of_set(&mut self, set: &Bytes) -> Result<&StoredFiles, SchemaError> {
         let known = self.0.entry(set.len()).or_default();
         // Queues whose messages are in one file share the bytes.
         let at = match known
@@ -277,10 +285,7 @@ impl Linked {
         {
             Some(at) => at,
             None => {
-                known.push((
-                    set.clone(),
-                    StoredFiles::of_set(set.clone()).map_err(|error| refused(contract, &error))?,
-                ));
+                known.push((set.clone(), StoredFiles::of_set(set.clone())?));
                 known.len() - 1
             }
         };

@@ -47,7 +47,7 @@ impl Foreign {
     /// Adds the broker's foreign contracts and their groups to `input`.
     pub(super) fn download(&self, input: &mut Input, lock: &Lock, broker: &BrokerArgs) -> Download {
         let wants = |queue: &str| self.contains(queue);
-        let download = contracts::of_broker(broker, wants, &lock.groups.of_broker);
+        let download = contracts::of_broker(broker, wants, lock);
         let fetched = match broker::block_on(download) {
             Ok(fetched) => fetched,
             Err(failure) => return Download::Failed(failure.sentence()),

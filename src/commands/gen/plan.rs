@@ -243,9 +243,8 @@ impl Plan {
 
     /// Downloads all wanted contracts. Without a broker, it can still resolve a merge conflict.
     fn download(&self, earlier: &mut Recovery<'_>, broker: &BrokerArgs) -> Result<Input, Failure> {
-        let known_groups = &earlier.lock.groups.of_broker;
         let wants = |queue: &str| self.wants(queue);
-        let failure = match broker::block_on(contracts::of_broker(broker, wants, known_groups)) {
+        let failure = match broker::block_on(contracts::of_broker(broker, wants, &earlier.lock)) {
             Ok(input) => return Ok(input),
             Err(failure) => failure,
         };

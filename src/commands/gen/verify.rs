@@ -4,10 +4,13 @@
 //! The check runs locally. Generated code both publishes and consumes, so both directions are
 //! checked regardless of the queue's rule. It needs only the permissions of `gen`.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use clap::Args;
-use qwerq::{Client, ErrorCode, Schema, SchemaFinding, SchemaVersion};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use qwerq::{ErrorCode, Schema, SchemaFinding, SchemaVersion};
 use qwerq_codegen::contract::ContractSource;
 use qwerq_codegen::lock::Lock;
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict, allow_rollback, is_break};
@@ -15,12 +18,14 @@ use qwerq_contracts::{Answer, Contract, SchemaError};
 use qwerq_core::options::{Against, Compatibility, Direction, Level, SchemaMode};
 use qwerq_json::Finding;
 use qwerq_proto::wire::QueueOptions;
+use tokio::sync::OnceCell;
 
-use super::contracts::sorted_fingerprint;
+use super::contracts::{Linked, downloads, sorted_fingerprint};
 use super::plan::{self, Plan};
 use super::routers::are_siblings;
 use super::skipped_version::{self, findings};
 use super::{ConfigArgs, removed_rpcs};
+use crate::broker::downloads::{CONTRACTS_IN_FLIGHT, Downloads};
 use crate::broker::{self, BrokerArgs};
 use crate::commands::contract::print_findings;
 use crate::failure::Failure;
@@ -181,6 +186,33 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
     }
 }
 
+/// The broker's registry, and what the comparisons of all queues share.
+struct Registry<'a> {
+    downloads: Downloads<'a>,
+    /// The options of a new queue.
+    defaults: OnceCell<QueueOptions>,
+    /// Keeps the descriptor sets linked, because the next queue may have the same one.
+    linked: RefCell<Linked>,
+}
+
+impl Registry<'_> {
+    fn candidate(
+        &self,
+        queue: &str,
+        version: u32,
+        set: &Bytes,
+        message_type: &str,
+        answer: Answer<'_>,
+    ) -> Result<Candidate, Failure> {
+        let unreadable = |error: SchemaError| {
+            Failure::failed(format!("{queue}: cannot read version {version}: {error}"))
+        };
+        self.linked.borrow_mut().of_set(set).map_err(unreadable)?;
+        let contract = Contract::restore(set, message_type, answer).map_err(unreadable)?;
+        Ok(Candidate::of(version, &contract))
+    }
+}
+
 async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Checked>, Failure> {
     let locked = lock.contracts();
     let client = args.broker.connect().await?;
@@ -190,18 +222,21 @@ async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Ch
     };
     let active: BTreeMap<String, SchemaVersion> =
         versions.into_iter().map(|version| (version.queue.clone(), version)).collect();
-    let mut checked = Vec::new();
-    for contract in locked.iter().filter(|contract| !is_skipped(plan, lock, &contract.queue)) {
-        checked.push(match active.get(&contract.queue) {
-            None => missing(&client, contract).await?,
-            Some(version) if version.fingerprint == contract.fingerprint[..] => {
-                Checked::same(version)
-            }
-            Some(version) => {
-                check(&client, contract, version, subset(plan, &contract.queue)).await?
-            }
-        });
-    }
+    let registry = Registry {
+        downloads: downloads(&client, lock),
+        defaults: OnceCell::new(),
+        linked: RefCell::default(),
+    };
+    let compare = async |contract: &ContractSource| match active.get(&contract.queue) {
+        None => missing(&registry, contract).await,
+        Some(version) if version.fingerprint == contract.fingerprint[..] => {
+            Ok(Checked::same(version))
+        }
+        Some(version) => check(&registry, contract, version, subset(plan, &contract.queue)).await,
+    };
+    let wanted = locked.iter().filter(|contract| !is_skipped(plan, lock, &contract.queue));
+    let comparisons = stream::iter(wanted.map(compare));
+    let mut checked: Vec<Checked> = comparisons.buffered(CONTRACTS_IN_FLIGHT).try_collect().await?;
 
     for one in &mut checked {
         if let Some(change) = router_change(&one.queue, lock, &active) {
@@ -257,7 +292,7 @@ fn subset(plan: &Plan, queue: &str) -> Option<Vec<String>> {
 /// Returns the queue's schema mode and compatibility rule. Current brokers send both with the
 /// `active` contract. Otherwise they need the `check` permission, or the defaults are assumed.
 async fn options(
-    client: &Client,
+    registry: &Registry<'_>,
     queue: &str,
     active: Option<&Schema>,
 ) -> Result<QueueOptions, qwerq::Error> {
@@ -268,16 +303,18 @@ async fn options(
             ..QueueOptions::default()
         });
     }
-    let options = match client.queue_info(queue).await {
-        Ok(info) => info.options,
+    let client = registry.downloads.client();
+    match client.queue_info(queue).await {
+        Ok(info) => Ok(info.options.unwrap_or_default()),
         Err(error)
             if matches!(error.code(), Some(ErrorCode::Forbidden | ErrorCode::QueueNotFound)) =>
         {
-            client.list_queues_with_setup().await?.defaults
+            let ask =
+                async || Ok(client.list_queues_with_setup().await?.defaults.unwrap_or_default());
+            registry.defaults.get_or_try_init(ask).await.cloned()
         }
-        Err(error) => return Err(error),
-    };
-    Ok(options.unwrap_or_default())
+        Err(error) => Err(error),
+    }
 }
 
 fn is_strict(options: &QueueOptions) -> bool {
@@ -286,9 +323,9 @@ fn is_strict(options: &QueueOptions) -> bool {
 
 /// Checks a locked contract whose queue has none on the broker. If the lock has no version number,
 /// the contract is simply not registered yet.
-async fn missing(client: &Client, contract: &ContractSource) -> Result<Checked, Failure> {
+async fn missing(registry: &Registry<'_>, contract: &ContractSource) -> Result<Checked, Failure> {
     Ok(match contract.version {
-        0 if is_strict(&options(client, &contract.queue, None).await?) => {
+        0 if is_strict(&options(registry, &contract.queue, None).await?) => {
             let what = format!("not registered yet{STRICT_REFUSAL}");
             Checked::new(&contract.queue, Standing::Breaking, what)
         }
@@ -305,16 +342,17 @@ async fn missing(client: &Client, contract: &ContractSource) -> Result<Checked, 
 
 /// Compares two contracts that have different fingerprints.
 async fn check(
-    client: &Client,
+    registry: &Registry<'_>,
     locked: &ContractSource,
     active: &SchemaVersion,
     subset: Option<Vec<String>>,
 ) -> Result<Checked, Failure> {
     let queue = &locked.queue;
+    let downloads = &registry.downloads;
     let refused = |error| broker::failure(error, Some(queue));
-    let registered = version_with(client, queue, &locked.fingerprint).await.map_err(refused)?;
-    let schema = client.schema(queue, Some(active.version)).await.map_err(refused)?;
-    let options = options(client, queue, Some(&schema)).await.map_err(refused)?;
+    let registered = downloads.version_with(queue, &locked.fingerprint).await.map_err(refused)?;
+    let schema = downloads.get(queue, active.version).await.map_err(refused)?;
+    let options = options(registry, queue, Some(&schema)).await.map_err(refused)?;
     let mut refusal = match &registered {
         Some(version) if version.retired => RETIRED_REFUSAL,
         None if is_strict(&options) => STRICT_REFUSAL,
@@ -326,7 +364,7 @@ async fn check(
     if number.is_none()
         && let Some(sorted) = sorted_fingerprint(locked).filter(|it| *it != locked.fingerprint)
     {
-        let equivalent = version_with(client, queue, &sorted).await.map_err(refused)?;
+        let equivalent = downloads.version_with(queue, &sorted).await.map_err(refused)?;
         if refusal.is_empty() {
             number = equivalent.map(|version| version.version);
         } else if equivalent.is_some() {
@@ -340,15 +378,21 @@ async fn check(
 
     let rule = rule(options.compatibility.as_deref());
     let answer = Answer::of(&active.reply_type, &active.result_type);
-    let theirs =
-        candidate(queue, active.version, &schema.descriptor_set, &active.message_type, answer)?;
+    let theirs = registry.candidate(
+        queue,
+        active.version,
+        &schema.descriptor_set,
+        &active.message_type,
+        answer,
+    )?;
     let known = number.unwrap_or(locked.version);
     let answer = Answer::either(locked.reply_type.as_deref(), locked.result_type.as_deref());
-    let ours = candidate(queue, known, &locked.descriptor_set, &locked.message_type, answer)?;
+    let ours =
+        registry.candidate(queue, known, &locked.descriptor_set, &locked.message_type, answer)?;
     let findings = match subset.filter(|_| known > 0) {
         Some(fields) => breaks_of_subset(ours, &theirs, fields, rule),
         None if number.is_none() => {
-            let earlier = earlier_versions(client, active).await?;
+            let earlier = earlier_versions(registry, active).await?;
             skipped_version::compare(&ours, &theirs, &earlier, rule)
         }
         None => findings(&ours, &theirs, rule).map(|mut findings| {
@@ -379,34 +423,28 @@ async fn check(
     })
 }
 
-async fn version_with(
-    client: &Client,
-    queue: &str,
-    fingerprint: &[u8; 32],
-) -> Result<Option<SchemaVersion>, qwerq::Error> {
-    match client.schema_by_fingerprint(queue, fingerprint).await {
-        Ok(schema) => Ok(Some(schema.version)),
-        Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
 /// Downloads the versions before the active one, newest first.
 async fn earlier_versions(
-    client: &Client,
+    registry: &Registry<'_>,
     active: &SchemaVersion,
 ) -> Result<Vec<Candidate>, Failure> {
     let queue = &active.queue;
     let mut earlier = Vec::new();
     for number in (1..active.version).rev().take(EARLIER_MAX) {
-        let Schema { version, descriptor_set, .. } = match client.schema(queue, Some(number)).await
-        {
-            // The numbers continue after a contract was deleted.
-            Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => break,
-            found => found.map_err(|error| broker::failure(error, Some(queue)))?,
-        };
+        let Schema { version, descriptor_set, .. } =
+            match registry.downloads.get(queue, number).await {
+                // The numbers continue after a contract was deleted.
+                Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => break,
+                found => found.map_err(|error| broker::failure(error, Some(queue)))?,
+            };
         let answer = Answer::of(&version.reply_type, &version.result_type);
-        earlier.push(candidate(queue, number, &descriptor_set, &version.message_type, answer)?);
+        earlier.push(registry.candidate(
+            queue,
+            number,
+            &descriptor_set,
+            &version.message_type,
+            answer,
+        )?);
     }
     Ok(earlier)
 }
@@ -443,19 +481,6 @@ fn rule(of_queue: Option<&str>) -> Compatibility {
     let level = of_queue.and_then(|text| text.parse::<Compatibility>().ok()).map(|rule| rule.level);
     let level = level.filter(|level| *level != Level::None).unwrap_or(Level::WireJson);
     Compatibility { level, direction: Direction::Full, against: Against::Last }
-}
-
-fn candidate(
-    queue: &str,
-    version: u32,
-    set: &[u8],
-    message_type: &str,
-    answer: Answer<'_>,
-) -> Result<Candidate, Failure> {
-    let contract = Contract::restore(set, message_type, answer).map_err(|error| {
-        Failure::failed(format!("{queue}: cannot read version {version}: {error}"))
-    })?;
-    Ok(Candidate::of(version, &contract))
 }
 
 #[cfg(test)]

@@ -31,7 +31,10 @@ use self::error::SchemaError;
 use crate::descriptor_proto::FileDescriptorSet;
 
 /// The raw files of a descriptor set, in order. Exact duplicates are dropped.
-pub(crate) fn split(descriptor_set: Bytes) -> Result<Vec<Bytes>, SchemaError> {
+///
+/// # Errors
+/// Fails if the set is malformed or empty.
+pub fn split(descriptor_set: Bytes) -> Result<Vec<Bytes>, SchemaError> {
     let set = FileDescriptorSet::decode(descriptor_set).map_err(not_a_set)?;
     if set.file.is_empty() {
         return Err(SchemaError::Empty);

@@ -4,7 +4,6 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_contracts::compatibility::{Version, compare, is_break};
@@ -314,7 +313,7 @@ async fn schema_of(
     queue: String,
     version: u32,
 ) -> Result<wire::SchemaResponse, Problem> {
-    let get = wire::SchemaGet { queue, version, fingerprint: Bytes::new() };
+    let get = wire::SchemaGet { queue, version, ..wire::SchemaGet::default() };
     Ok(session.ask(op::SchemaGet, &get).await?)
 }
 

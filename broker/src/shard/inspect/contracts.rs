@@ -28,10 +28,24 @@ impl View<'_> {
             (Err(_), version) => schemas.version(version),
         };
         let record = record.ok_or_else(|| no_such_version(queue, get.version))?;
-        Ok(wire::SchemaResponse {
+        if !get.file_digest.is_empty() {
+            let Some(digest) = record.contents().find(|digest| get.file_digest == digest[..])
+            else {
+                let text = format!(
+                    "version {} of queue `{}` has no file with this digest",
+                    record.version, queue.name
+                );
+                return Err(ErrorCode::SchemaNotFound
+                    .with(text)
+                    .detail("queue", &queue.name)
+                    .into());
+            };
+            let file = self.schema_file(digest);
+            return Ok(wire::SchemaResponse { file, ..wire::SchemaResponse::default() });
+        }
+
+        let mut response = wire::SchemaResponse {
             version: Some(version_on_wire(queue, record)),
-            descriptor_set: descriptor_set(&self.schema_files(record)).into(),
-            sources: record.sources.iter().map(|(path, text)| self.source(path, text)).collect(),
             existed: true,
             compatibility: queue.options.compatibility.to_string(),
             schema_mode: self.deps.policies.mode(&queue.name).to_string(),
@@ -39,7 +53,22 @@ impl View<'_> {
                 .map(|it| it.removed_fields(record.version))
                 .unwrap_or_default(),
             ..wire::SchemaResponse::default()
-        })
+        };
+        let sources = record.sources.iter().filter(|_| !get.omits_sources);
+        if get.digests_only {
+            let on_wire = |digest: &[u8; 32]| Bytes::copy_from_slice(digest);
+            response.file_digests = record.files.iter().map(on_wire).collect();
+            response.source_digests = sources
+                .map(|(path, text)| wire::SourceDigest {
+                    path: path.clone(),
+                    digest: on_wire(text),
+                })
+                .collect();
+        } else {
+            response.descriptor_set = descriptor_set(&self.schema_files(record)).into();
+            response.sources = sources.map(|(path, text)| self.source(path, text)).collect();
+        }
+        Ok(response)
     }
 
     pub(in crate::shard) fn schema_list(
@@ -77,12 +106,13 @@ impl View<'_> {
 
     /// The raw files of a version; they are shared, not copied.
     pub(in crate::shard) fn schema_files(&self, record: &SchemaRecord) -> Vec<Bytes> {
-        let files = record.files.iter().map(|hash| {
-            let file =
-                self.state.schema_file(hash).expect("the state holds the files of its versions");
-            Bytes::from_owner(std::sync::Arc::clone(&file.bytes))
-        });
-        files.collect()
+        record.files.iter().map(|digest| self.schema_file(digest)).collect()
+    }
+
+    fn schema_file(&self, digest: &[u8; 32]) -> Bytes {
+        let file =
+            self.state.schema_file(digest).expect("the state holds the files of its versions");
+        Bytes::from_owner(std::sync::Arc::clone(&file.bytes))
     }
 }
 

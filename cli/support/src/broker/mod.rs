@@ -4,6 +4,7 @@
 
 pub mod address;
 pub mod contract;
+pub mod downloads;
 pub mod http;
 pub mod predefined;
 pub mod records;

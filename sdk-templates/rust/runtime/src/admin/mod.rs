@@ -91,6 +91,11 @@ pub struct Schema {
     pub schema_mode: String,
     /// The removed fields that had a `json_name` or were in a oneof. Only a lookup returns them.
     pub removed_fields: Vec<wire::RemovedField>,
+    /// The SHA-256 hash of each file of the descriptor set. Only a lookup with `digests_only`
+    /// returns them.
+    pub file_digests: Vec<Bytes>,
+    /// The same for the source files.
+    pub source_digests: Vec<wire::SourceDigest>,
 }
 
 impl Schema {
@@ -114,6 +119,8 @@ impl Schema {
             notes: response.notes,
             schema_mode: response.schema_mode,
             removed_fields: response.removed_fields,
+            file_digests: response.file_digests,
+            source_digests: response.source_digests,
         })
     }
 }
@@ -450,10 +457,9 @@ impl Client {
         let request = wire::SchemaGet {
             queue: queue.to_owned(),
             version: version.unwrap_or_default(),
-            fingerprint: Bytes::new(),
+            ..wire::SchemaGet::default()
         };
-        let response = self.ask(op::SchemaGet, &request).await?;
-        Schema::from_wire(response)
+        self.lookup_schema(&request).await
     }
 
     /// Returns the version of a queue's contract with that fingerprint.
@@ -467,11 +473,38 @@ impl Client {
     ) -> Result<Schema, Error> {
         let request = wire::SchemaGet {
             queue: queue.to_owned(),
-            version: 0,
             fingerprint: Bytes::copy_from_slice(fingerprint),
+            ..wire::SchemaGet::default()
         };
-        let response = self.ask(op::SchemaGet, &request).await?;
-        Schema::from_wire(response)
+        self.lookup_schema(&request).await
+    }
+
+    /// Returns a version of a queue's contract from a raw protocol request, which can ask for the
+    /// digests of the files instead of their content. The request may gain fields in later versions.
+    ///
+    /// # Errors
+    /// Fails with `schema-not-found` or `queue-not-found`; see [`Error`].
+    pub async fn lookup_schema(&self, request: &wire::SchemaGet) -> Result<Schema, Error> {
+        Schema::from_wire(self.ask(op::SchemaGet, request).await?)
+    }
+
+    /// Returns the descriptor or source file of a version that has this digest.
+    ///
+    /// # Errors
+    /// Fails with `schema-not-found` if the version has no such file; see [`Error`].
+    pub async fn schema_file(
+        &self,
+        queue: &str,
+        version: u32,
+        digest: &[u8],
+    ) -> Result<Bytes, Error> {
+        let request = wire::SchemaGet {
+            queue: queue.to_owned(),
+            version,
+            file_digest: Bytes::copy_from_slice(digest),
+            ..wire::SchemaGet::default()
+        };
+        Ok(self.ask(op::SchemaGet, &request).await?.file)
     }
 
     /// Activates an existing contract version, even a retired one. The broker refuses a version that
