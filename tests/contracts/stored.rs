@@ -397,6 +397,25 @@ fn a_filter_reads_a_message_with_its_own_version_after_a_break() {
 }
 
 #[test]
+fn groups_that_compare_one_field_read_each_message_with_its_own_version() {
+    let bank = Bank::delivering();
+    bank.run("queue create pay --mode stream");
+    bank.register("pay", OLD);
+    bank.publish("");
+    bank.register("pay", NEW);
+    bank.publish("");
+
+    // The new version would read the first payment as -496.
+    bank.run("group create pay -g refunds --from beginning --where cents==-496 --yes");
+    bank.run("group create pay -g payments --from beginning --where cents==991 --yes");
+    let filtered =
+        || json_lines(&bank.broker, &words("group info refunds -q pay --json")).remove(0);
+    until("both payments are rejected", || filtered()["filtered"] == 2);
+    let delivered = bank.consumer(2, |consume| consume.group = "payments".into()).take(2);
+    assert_eq!([delivered[0].schema_version, delivered[1].schema_version], [1, 2]);
+}
+
+#[test]
 fn migrated_enum_values_keep_their_names_when_zero_changes_its_meaning() {
     let bank = Bank::new();
     let fields = "Kind kind = 1; repeated Payment parts = 2; map<string, Payment> fees = 3;";

@@ -91,6 +91,39 @@ fn unmatched_messages_are_settled_and_counted_without_a_consumer() {
 }
 
 #[test]
+fn groups_that_compare_the_same_field_each_get_exactly_their_messages() {
+    type Takes = fn(&u32) -> bool;
+
+    let broker = Broker::start(&["--on-unmatched", "dlq"]);
+    let mut raw = register(broker.address, "orders");
+    let groups: [(&str, &str, Takes); 6] = [
+        ("eu", EU, |n| n.is_multiple_of(2)),
+        ("first", "number in [0, 255, 256, 599]", |n| [0, 255, 256, 599].contains(n)),
+        ("large-us", "customer.region == 'US' && number > 500", |n| {
+            !n.is_multiple_of(2) && *n > 500
+        }),
+        ("none", "customer.region == 'CH'", |_| false),
+        ("second", "number == 1 || number == 300", |n| [1, 300].contains(n)),
+        ("small", "number < 100", |n| *n < 100),
+    ];
+    for (name, filter, _) in groups {
+        create(&broker, name, filter);
+    }
+    publish(&mut raw, "orders", 0..600);
+
+    for (name, _, takes) in groups {
+        assert_eq!(
+            drain(&mut raw, "orders", name),
+            Vec::from_iter((0..600).filter(takes)),
+            "{name}"
+        );
+    }
+    // No group takes the odd numbers from 101 to 499, except 255.
+    until("the unmatched orders have left", || raw.info("orders").depth == 0);
+    assert_eq!(raw.info("orders.dlq").depth, 199);
+}
+
+#[test]
 fn a_message_that_the_filter_cannot_evaluate_is_a_dead_letter_of_that_group_alone() {
     for mode in ["queue", "stream"] {
         let broker = Broker::start(&["--mode", mode, "--on-unmatched", "drop"]);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::Contract;
 use crate::cel::{
     check::{Checked, Purpose, compile},
+    equality::Equality,
     error::{ExpressionError, printable},
     program::Program,
 };
@@ -30,6 +31,7 @@ pub struct Filter(Arc<Compiled>);
 struct Compiled {
     tables: Arc<Tables>,
     program: Program,
+    equality: Option<Equality>,
     fields: Vec<String>,
     warnings: Vec<String>,
 }
@@ -59,6 +61,7 @@ impl Contract {
         )?;
         Ok(Filter(Arc::new(Compiled {
             tables: Arc::clone(self.tables()),
+            equality: Equality::of(self.tables(), &program),
             program,
             fields,
             warnings,
@@ -202,6 +205,12 @@ impl Filter {
     /// Returns the compiled expression, and the tables that its field indices refer to.
     pub(crate) fn parts(&self) -> (&Tables, &Program) {
         (&self.0.tables, &self.0.program)
+    }
+
+    /// Returns the comparison of a field with constants that the filter begins with, if any.
+    #[must_use]
+    pub fn equality(&self) -> Option<&Equality> {
+        self.0.equality.as_ref()
     }
 
     /// Whether the result can change with time.

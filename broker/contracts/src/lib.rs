@@ -59,7 +59,9 @@ pub mod written_version;
 pub use self::{
     answer::Answer,
     canonical::{default_json_name, unescape_bytes_default},
-    cel::{EXPRESSION_BYTES_MAX, error::ExpressionError, selection::narrows_filter},
+    cel::{
+        EXPRESSION_BYTES_MAX, equality::Equality, error::ExpressionError, selection::narrows_filter,
+    },
     contract::{Contract, ContractFile},
     descriptors::{
         descriptor_set,

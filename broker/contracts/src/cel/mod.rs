@@ -4,12 +4,14 @@
 //! `lexer` and `parser` build a syntax tree. `check` types it against the contract, and lowers it
 //! to a `Program`. `evaluate` runs that on wire bytes, with `arithmetic`, `functions`, `strings`,
 //! `time` and `format`. `guards` finds lookups that can fail, `cost` estimates nested loops, and
-//! `equivalence` compares two programs. `selection` bounds what a filter can select, and `print`
-//! formats a tree. This module does not depend on rules or queues.
+//! `equivalence` compares two programs. `selection` bounds what a filter can select, `equality`
+//! finds its comparison with constants, and `print` formats a tree. This module does not depend on
+//! rules or queues.
 
 mod arithmetic;
 pub(crate) mod check;
 pub(crate) mod cost;
+pub(crate) mod equality;
 pub(crate) mod equivalence;
 pub(crate) mod error;
 mod evaluate;

@@ -38,7 +38,7 @@ pub(crate) enum Stored<'a> {
 }
 
 /// The key of a map entry, in the order of keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Key<'a> {
     Bool(bool),
     Number(i128),

@@ -2,6 +2,7 @@
 //! work.
 
 mod bounds;
+mod equality;
 mod errors;
 mod fuzz;
 mod guards;

@@ -7,6 +7,11 @@ use std::ops::Range;
 use crate::encoding::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::Seq;
 
+/// Returns the runs of consecutive numbers in a list, in its order.
+pub(crate) fn runs_of(seqs: &[Seq]) -> impl Iterator<Item = Range<Seq>> + '_ {
+    seqs.chunk_by(|seq, next| seq + 1 == *next).map(|run| run[0]..run[0] + run.len() as u64)
+}
+
 /// Disjoint, non-adjacent half-open intervals in ascending order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IntervalSet {
@@ -44,7 +49,23 @@ impl IntervalSet {
     /// Returns the start of the first interval above `seq`.
     #[must_use]
     pub fn next_start(&self, seq: Seq) -> Option<Seq> {
+        // Most lookups are beyond the last interval.
+        self.intervals.last_key_value().filter(|(last, _)| **last > seq)?;
         self.intervals.range(seq + 1..).next().map(|(start, _)| *start)
+    }
+
+    /// Returns the first number at or above `seq` that is in the set.
+    #[must_use]
+    pub fn next_at(&self, seq: Seq) -> Option<Seq> {
+        if self.contains(seq) { Some(seq) } else { self.next_start(seq) }
+    }
+
+    /// Returns the first run of numbers at or above `seq` that are not in the set. The last run
+    /// ends at `Seq::MAX`.
+    #[must_use]
+    pub fn next_gap(&self, seq: Seq) -> Range<Seq> {
+        let start = self.find(seq).map_or(seq, |interval| interval.end);
+        start..self.next_start(start).unwrap_or(Seq::MAX)
     }
 
     /// Whether `seq` is in the set.
@@ -96,10 +117,31 @@ impl IntervalSet {
         true
     }
 
+    /// Removes the numbers in a range.
+    pub fn remove_range(&mut self, range: Range<Seq>) {
+        while !range.is_empty()
+            && let Some((&start, end)) = self.intervals.range_mut(..range.end).next_back()
+            && *end > range.start
+        {
+            let old_end = std::mem::replace(end, range.start);
+            self.count -= old_end.min(range.end) - start.max(range.start);
+            if start >= range.start {
+                self.intervals.remove(&start);
+            }
+            if old_end > range.end {
+                self.intervals.insert(range.end, old_end);
+            }
+            if start <= range.start {
+                return;
+            }
+        }
+    }
+
     /// Adds numbers. A run of consecutive numbers costs one insertion.
     pub fn insert_all(&mut self, seqs: &[Seq]) {
-        seqs.chunk_by(|seq, next| seq + 1 == *next)
-            .for_each(|range| self.insert(range[0]..range[0] + range.len() as u64));
+        for run in runs_of(seqs) {
+            self.insert(run);
+        }
     }
 
     /// Removes the interval that starts at `seq`, and returns where it ends.
@@ -182,7 +224,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn agrees_with_a_plain_set(steps in proptest::collection::vec((0u64..60, 0u64..8, 0u8..5), 0..60)) {
+        fn agrees_with_a_plain_set(steps in proptest::collection::vec((0u64..60, 0u64..8, 0u8..6), 0..60)) {
             let mut set = IntervalSet::default();
             let mut plain = BTreeSet::new();
             for (start, len, what) in steps {
@@ -192,12 +234,16 @@ mod tests {
                         for n in start..end { assert!(plain.remove(&n)); }
                     },
                     2 => assert_eq!(set.remove(start), plain.remove(&start)),
+                    3 => { set.remove_range(start..start + len); plain.retain(|n| !(start..start + len).contains(n)); }
                     _ => { set.insert(start..start + len); plain.extend(start..start + len); }
                 }
                 assert_eq!(set.count(), plain.len() as u64);
                 assert_eq!(set.end(), plain.last().map(|last| last + 1));
                 for n in 0..70 { assert_eq!(set.contains(n), plain.contains(&n), "{n} in {set:?}"); }
                 for n in (0..70).filter(|n| !plain.contains(n)) { assert_eq!(set.next_start(n), plain.range(n..).next().copied()); }
+                assert_eq!(set.next_at(start), plain.range(start..).next().copied());
+                let gap_start = (start..).find(|n| !plain.contains(n)).unwrap();
+                assert_eq!(set.next_gap(start), gap_start..plain.range(gap_start..).next().copied().unwrap_or(Seq::MAX));
                 assert!(set.within(start..start + 20).flatten().eq(plain.range(start..start + 20).copied()));
                 let all: Vec<_> = set.iter().collect();
                 for pair in all.windows(2) { assert!(pair[0].end < pair[1].start); }

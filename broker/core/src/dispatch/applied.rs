@@ -23,15 +23,11 @@ impl Dispatch {
             Applied::Settled(settle) | Applied::FilteredOut(settle) => {
                 let key = GroupKey { queue: settle.queue, group: settle.group };
                 self.clear_suspects(key, &settle.seqs);
-                self.settled(state, key, settle.seqs.iter().copied());
+                self.settled(state, key, &settle.seqs);
                 self.retention.messages_ended(state, settle.queue);
             }
             Applied::Rerouted(Rerouted { from, to }) => {
-                self.settled(
-                    state,
-                    GroupKey { queue: from.queue, group: from.group },
-                    from.seqs.iter().copied(),
-                );
+                self.settled(state, GroupKey { queue: from.queue, group: from.group }, &from.seqs);
                 for group in to {
                     self.reopen(
                         state,
@@ -140,11 +136,7 @@ impl Dispatch {
         }
         match origin {
             Origin::Failed { queue, group: Some(group), seqs } => {
-                self.settled(
-                    state,
-                    GroupKey { queue: *queue, group: *group },
-                    seqs.iter().copied(),
-                );
+                self.settled(state, GroupKey { queue: *queue, group: *group }, seqs);
             }
             Origin::Failed { queue, group: None, seqs }
             | Origin::Redriven { from: queue, seqs, .. } => self.removed(state, *queue, seqs),
@@ -215,10 +207,10 @@ impl Dispatch {
     }
 
     /// Ends the leases of settled messages, releases their keys, and cancels their retries.
-    fn settled(&mut self, state: &State, key: GroupKey, seqs: impl Iterator<Item = Seq>) {
+    fn settled(&mut self, state: &State, key: GroupKey, seqs: &[Seq]) {
         let Some(Context { group, .. }) = Context::of(state, key, 0) else { return };
         let Some(live) = self.groups.get_mut(&key) else { return };
-        for seq in seqs {
+        for &seq in seqs {
             if let Some(counter) = live.leased.remove(&seq) {
                 let lease =
                     self.leases.end(live, &mut self.subscriptions, &mut self.closed, counter);
@@ -234,6 +226,9 @@ impl Dispatch {
                 self.retries.remove(&(at, key, seq));
             }
         }
+        if let Some(filter) = &mut live.filter {
+            filter.forget(seqs);
+        }
         self.steps.watch_stale_keys(key, live);
         self.make_runnable(key);
     }
@@ -242,7 +237,7 @@ impl Dispatch {
     fn removed(&mut self, state: &State, queue: QueueId, seqs: &[Seq]) {
         self.sweeps.gone(queue, seqs);
         for key in self.groups.keys_of(queue) {
-            self.settled(state, key, seqs.iter().copied());
+            self.settled(state, key, seqs);
             self.free_index_if_drained(state, key);
         }
         if let Some(queue) = state.queue(queue) {

@@ -5,6 +5,7 @@ pub(crate) mod effect;
 pub(crate) mod stored_leases;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::collections::interval::IntervalSet;
@@ -183,6 +184,24 @@ impl Group {
         let before = self.settled.count();
         self.settled.insert(seq..seq + 1);
         self.settled.count() > before
+    }
+
+    /// Returns the first run of unsettled positions at or above `seq`. The last run ends at
+    /// `Seq::MAX`.
+    pub(crate) fn next_unsettled_run(&self, seq: Seq) -> Range<Seq> {
+        self.settled.next_gap(seq.max(self.floor))
+    }
+
+    /// Settles a run of messages, none of which is settled yet.
+    pub(crate) fn settle_run(&mut self, seqs: Range<Seq>) {
+        self.attempts.extract_if(seqs.clone(), |_, _| true).for_each(drop);
+        self.leases.running.extract_if(seqs.clone(), |_, _| true).for_each(drop);
+        if seqs.start == self.floor {
+            self.floor = seqs.end;
+            self.absorb();
+        } else {
+            self.settled.insert(seqs);
+        }
     }
 
     /// Reverts the settlement of a stored message. Returns whether it was settled.

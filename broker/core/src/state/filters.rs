@@ -4,9 +4,10 @@
 //! (`dispatch/filter/mod.rs`) and writes the result into an entry, so all nodes agree however
 //! their version interprets the text.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use super::State;
+use crate::collections::interval::runs_of;
 use crate::encoding::format::Format;
 use crate::entry::{Applied, Reopened, Rerouted, Settle};
 use crate::group::GroupFilter;
@@ -34,14 +35,19 @@ impl State {
     /// Settles messages that do not match a group's filter. Unlike an ack, this does not
     /// acknowledge the gaps that retention has left.
     pub(super) fn filtered_out(&mut self, settle: Settle) -> Applied {
-        let Some(mut settled) = self.settle_by_filter(&settle) else { return Applied::Nothing };
+        let Some(runs) = self.settle_by_filter(&settle) else { return Applied::Nothing };
         let queue = &self.queues[&settle.queue];
         // Filters run in the order of their groups. So the next group usually still needs the
         // messages, and the others need no check.
-        if let Some((_, next)) =
-            queue.groups.range((Bound::Excluded(settle.group), Bound::Unbounded)).next()
-        {
-            settled.retain(|seq| next.is_settled(*seq));
+        let next = queue.groups.range((Bound::Excluded(settle.group), Bound::Unbounded)).next();
+        let mut settled = Vec::new();
+        for mut run in runs {
+            while !run.is_empty() {
+                let needed =
+                    next.map_or(run.end..run.end, |(_, it)| it.next_unsettled_run(run.start));
+                settled.extend(run.start..needed.start.min(run.end));
+                run.start = needed.end;
+            }
         }
         self.remove_settled(settle.queue, settled.iter().copied());
 
@@ -57,7 +63,7 @@ impl State {
     ///
     /// With no other group to go to, they are held back, unless they are dead letters already.
     pub(super) fn rerouted(&mut self, Rerouted { from, mut to }: Rerouted) -> Applied {
-        let seqs = self.settle_by_filter(&from).unwrap_or_default();
+        let seqs: Vec<Seq> = self.settle_by_filter(&from).into_iter().flatten().flatten().collect();
         let Some(queue) = self.queues.get_mut(&from.queue) else { return Applied::Nothing };
         if to.is_empty() && !queue.is_dlq() && self.format >= Format::HELD_BACK {
             queue.hold_back(&seqs);
@@ -77,14 +83,24 @@ impl State {
         Applied::Rerouted(Rerouted { from: Settle { seqs, ..from }, to })
     }
 
-    /// Settles messages that a filter has rejected. Returns the newly settled messages, or `None`
-    /// if the group was deleted.
-    fn settle_by_filter(&mut self, settle: &Settle) -> Option<Vec<Seq>> {
+    /// Settles messages that a filter has rejected. Returns the runs of newly settled messages, or
+    /// `None` if the group was deleted.
+    fn settle_by_filter(&mut self, settle: &Settle) -> Option<Vec<Range<Seq>>> {
         let group = self.queues.get_mut(&settle.queue)?.groups.get_mut(&settle.group)?;
-        let mut settled = settle.seqs.clone();
-        settled.retain(|seq| group.settle(*seq));
+        let mut settled = Vec::new();
+        for mut run in runs_of(&settle.seqs) {
+            while !run.is_empty() {
+                let unsettled = group.next_unsettled_run(run.start);
+                let part = unsettled.start..unsettled.end.min(run.end);
+                if !part.is_empty() {
+                    group.settle_run(part.clone());
+                    settled.push(part);
+                }
+                run.start = unsettled.end;
+            }
+        }
         if let Some(filter) = &mut group.filter {
-            filter.filtered += settled.len() as u64;
+            filter.filtered += settled.iter().map(|run| run.end - run.start).sum::<u64>();
         }
         self.dirty.groups.insert((settle.queue, settle.group));
         Some(settled)

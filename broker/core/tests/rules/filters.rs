@@ -184,9 +184,9 @@ impl Halved {
         let mut judged = 0;
         let GroupKey { queue, group } = Halved::KEY;
         while let Some(key) = self.dispatch.next_to_filter(&self.state) {
-            self.dispatch.filter(&self.state, 1, key, &mut |seq| {
+            self.dispatch.filter(&self.state, 1, key, &mut |seqs| {
                 judged += 1;
-                if seq % 2 == 0 { Verdict::Deliver } else { Verdict::Settle }
+                if seqs.start.is_multiple_of(2) { Verdict::Deliver } else { Verdict::Settle(1) }
             });
             for proposal in self.dispatch.tick(&self.state, 1) {
                 let Proposal::FilterOut { seqs, .. } = proposal else {

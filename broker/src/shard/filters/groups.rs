@@ -11,6 +11,7 @@ use qwerq_core::{Applied, Group, Millis, Queue, State};
 use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
+use super::field_values::{FieldValues, Lookup};
 use super::matcher::{Matcher, contract_owner, version_for};
 use super::trials::Trials;
 use super::worker::Cost;
@@ -31,6 +32,8 @@ struct Compiled {
 #[derive(Default)]
 pub(in crate::shard) struct GroupFilters {
     compiled: FxHashMap<GroupKey, Compiled>,
+    /// It is empty while no filter has work.
+    values: FieldValues,
     pub(in crate::shard) trials: Trials,
 }
 
@@ -50,8 +53,10 @@ impl GroupFilters {
                 self.trials.group_changed(GroupKey { queue, group }, end_of(queue));
             }
             Applied::Queue(queue) if state.queue(queue).is_none() => {
-                self.compiled.retain(|key, _| key.queue != queue)
+                self.compiled.retain(|key, _| key.queue != queue);
+                self.values.clear();
             }
+            Applied::Schema(_) => self.values.clear(),
             _ => {}
         }
     }
@@ -149,6 +154,7 @@ impl Shard {
     fn evaluate_group_filters(&mut self) -> Result<(), Fault> {
         let now = self.clock.now();
         let mut meter = self.leader.filters.of_groups.meter();
+        let mut values = std::mem::take(&mut self.leader.filters.groups.values);
         while !meter.is_spent()
             && let Some(key) = self.leader.dispatch.next_to_filter(&self.state)
         {
@@ -168,7 +174,8 @@ impl Shard {
             let mut has_matched = false;
             let mut rejected = 0;
             let mut is_first = true;
-            self.leader.dispatch.filter(&self.state, now, key, &mut |seq| {
+            self.leader.dispatch.filter(&self.state, now, key, &mut |seqs| {
+                let seq = seqs.start;
                 if !std::mem::take(&mut is_first) && meter.is_spent() {
                     return Verdict::Later;
                 }
@@ -179,10 +186,23 @@ impl Shard {
                     return Verdict::Broken;
                 };
 
+                let mut lookup = None;
+                if queue.groups().len() > 1 {
+                    lookup = values.lookup(matcher, key.queue, seqs);
+                }
+                if let Some(count @ 1..) = lookup.as_ref().map(Lookup::rejected) {
+                    meter.count_unread(count);
+                    rejected += count;
+                    return Verdict::Settle(count);
+                }
+
                 if !payloads.is_ready(key.queue, seq) {
                     return Verdict::NotReady;
                 }
                 let evaluate = |stored: &[u8]| {
+                    if lookup.is_some_and(|mut lookup| lookup.read_first(stored)) {
+                        return (stored.len(), Some(Ok(false)));
+                    }
                     let worker = &mut self.leader.filters.worker;
                     let cost = &mut compiled.cost;
                     (
@@ -199,7 +219,7 @@ impl Shard {
                         rejected += u64::from(matches!(matches, Ok(false)));
                         match matches {
                             Ok(true) => Verdict::Deliver,
-                            Ok(false) => Verdict::Settle,
+                            Ok(false) => Verdict::Settle(1),
                             Err(_) => Verdict::Unevaluated,
                         }
                     }
@@ -219,6 +239,9 @@ impl Shard {
                 self.activities.of(key.queue).unevaluated.add(unevaluated, now);
             }
             self.leader.filters.groups.trials.count(key, has_matched, rejected);
+        }
+        if self.leader.dispatch.has_to_filter() {
+            self.leader.filters.groups.values = values;
         }
         self.leader.filters.of_groups.charge(&meter);
         Ok(())

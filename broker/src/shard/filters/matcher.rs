@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use qwerq_contracts::registry::{ContractVersion, Registry};
-use qwerq_contracts::{Filter, Unknown};
+use qwerq_contracts::{Equality, Filter, Unknown};
 use qwerq_core::Queue;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::stored::Fields;
@@ -13,7 +13,7 @@ use qwerq_definition::{filter_error, no_contract_for_filter};
 use qwerq_proto::{Excerpt, name, wire};
 
 use super::other_versions::OtherVersions;
-use crate::dead_letter::REASON;
+use crate::dead_letter::{CONTRACT_QUEUE, FAILED_AT, REASON};
 
 /// The queue whose contract a filter on `queue` uses. Dead letters have the contract of the queue
 /// that they come from.
@@ -63,6 +63,26 @@ impl Matcher {
     /// Returns the compiled filter and its contract version.
     pub(in crate::shard) fn compiled(&self) -> (&Arc<ContractVersion>, &Filter) {
         (&self.version, &self.filter)
+    }
+
+    /// Returns the comparison of a field with constants that the filter begins with, if any.
+    pub(super) fn equality(&self) -> Option<&Equality> {
+        self.filter.equality()
+    }
+
+    /// Returns the version and the payload of a message that its own queue's contract has accepted.
+    /// Returns `None` for any other message, such as a dead letter.
+    pub(super) fn accepted_payload(stored: &[u8]) -> Option<(u32, &[u8])> {
+        let message = Fields::of(stored);
+        let version = message.schema_version_unless(&[CONTRACT_QUEUE, FAILED_AT, REASON])?;
+        let (payload, has_version) = message.payload();
+        has_version.then_some((version, payload))
+    }
+
+    /// Whether all accepted messages of a version are evaluated by the filter of the active one.
+    pub(super) fn reads_unchanged(&self, version: u32) -> bool {
+        version == self.version.version
+            || !self.others.may_misread(version, &self.version.contract, &self.filter)
     }
 
     /// Returns the queue that holds the messages.

@@ -3,9 +3,11 @@
 //! This is the only folder of the shard that evaluates them. `matcher.rs` evaluates one message, on
 //! behalf of a request (`search.rs`, `effect.rs`, `replay.rs`), a tail (`tails.rs`) or a group
 //! (`groups.rs`). `worker.rs` runs the expensive filters of groups, and `other_versions.rs` handles
-//! the messages that the active version would misread.
+//! the messages that the active version would misread. `field_values.rs` spares most evaluations if
+//! many groups compare one field.
 
 pub(super) mod effect;
+mod field_values;
 mod groups;
 pub(crate) mod matcher;
 mod other_versions;

@@ -63,17 +63,21 @@ impl OtherVersions {
                 &of_dead_letter
             }
         };
-        let fingerprint = written.contract.fingerprint();
-        if fingerprint == active.fingerprint() {
+        if written.contract.fingerprint() == active.fingerprint() {
             return None;
         }
 
         let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
-        let (reading, own) = compiled
-            .entry(*fingerprint)
-            .or_insert_with(|| (active.reading(&written.contract, Some(filter.fields())), None));
+        let (reading, own) = form_of(&mut compiled, written, active, filter);
         changed_value(reading, message.payload().0)?;
         Some(own.get_or_insert_with(|| self.compile(written, active, filter)).clone())
+    }
+
+    /// Whether [`Self::filter_for`] can return another form for a message of this version.
+    pub(super) fn may_misread(&self, version: u32, active: &Contract, filter: &Filter) -> bool {
+        let Some(written) = self.contract.version(version) else { return false };
+        let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
+        form_of(&mut compiled, written, active, filter).0.may_misread()
     }
 
     fn compile(&self, written: &ContractVersion, active: &Contract, filter: &Filter) -> Compiled {
@@ -91,4 +95,14 @@ impl OtherVersions {
             }
         }
     }
+}
+
+fn form_of<'a>(
+    forms: &'a mut Forms,
+    written: &ContractVersion,
+    active: &Contract,
+    filter: &Filter,
+) -> &'a mut (Reading, Option<Compiled>) {
+    let form = forms.entry(*written.contract.fingerprint());
+    form.or_insert_with(|| (active.reading(&written.contract, Some(filter.fields())), None))
 }

@@ -9,6 +9,9 @@ const TIME_MAX: Duration = Duration::from_millis(4);
 const MESSAGES_MAX: usize = 16_384;
 const BYTES_MAX: usize = 8 << 20;
 
+/// The number of messages that are settled in the time that reading one takes.
+const UNREAD_PER_READ: u64 = 16;
+
 /// The number of messages after which a job yields to other commands, even with budget left. They
 /// take about a millisecond.
 const STEP_MESSAGES_MAX: usize = 1_000;
@@ -55,6 +58,12 @@ impl Meter {
     pub(in crate::shard) fn count(&mut self, bytes: usize) {
         self.used.messages += 1;
         self.used.bytes += bytes;
+    }
+
+    /// Counts a run of messages that are settled without being read.
+    pub(in crate::shard) fn count_unread(&mut self, messages: u64) {
+        self.used.messages +=
+            usize::try_from(messages.div_ceil(UNREAD_PER_READ)).unwrap_or(MESSAGES_MAX);
     }
 
     pub(in crate::shard) fn is_spent(&self) -> bool {

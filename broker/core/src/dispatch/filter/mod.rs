@@ -10,7 +10,7 @@ pub(super) mod overflow;
 pub(super) mod unmatched;
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use crate::dispatch::context::Context;
 use crate::dispatch::proposal::{DeadLetter, Proposal, Reason};
@@ -24,13 +24,13 @@ use crate::state::State;
 /// message costs a lookup in each group.
 const ROUND: usize = 32_768;
 
-/// The shard's result for one message.
+/// The shard's result for the first of some messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// It matches.
     Deliver,
-    /// It does not match.
-    Settle,
+    /// This many messages do not match. That is at least one, and at most all that were offered.
+    Settle(u64),
     /// It cannot be evaluated, and becomes a dead letter of the group. A `.dlq` has no dead
     /// letters, so there it does not match.
     Unevaluated,
@@ -94,21 +94,22 @@ impl Dispatch {
             }
             self.filters.waiting.remove(&key);
             if let Some(live) = self.groups.get_mut(&key) {
-                live.filter
-                    .take_if(|removed| removed.leaving.is_empty() && !removed.awaits_handover);
+                live.filter.take_if(|removed| {
+                    removed.rejected_end().is_none() && !removed.awaits_handover
+                });
             }
         }
         None
     }
 
-    /// Calls `judge` for the next messages of a group, in order. The next [tick](Dispatch::tick)
-    /// proposes the settlements.
+    /// Offers `judge` the next runs of unsettled messages of a group, in order. The next
+    /// [tick](Dispatch::tick) proposes the settlements.
     pub fn filter(
         &mut self,
         state: &State,
         now: Millis,
         key: GroupKey,
-        judge: &mut dyn FnMut(Seq) -> Verdict,
+        judge: &mut dyn FnMut(Range<Seq>) -> Verdict,
     ) {
         let (Some(context), Some(live)) = (Context::of(state, key, now), self.groups.get_mut(&key))
         else {
@@ -120,24 +121,36 @@ impl Dispatch {
 
         filter.is_broken = false;
         let before = filter.next;
-        let mut left = (ROUND / queue.groups().len()).clamp(1, MESSAGES_PER_ENTRY_MAX);
+        let mut left = (ROUND / queue.groups().len()).clamp(1, MESSAGES_PER_ENTRY_MAX) as u64;
         let goes_on = loop {
-            let seq = group.next_unsettled(filter.next);
+            let Range { start: seq, end } = group.next_unsettled_run(filter.next);
             filter.next = seq;
             if seq >= queue.next_seq() || filter.limit_reached(context).is_some() {
                 break false;
             }
 
-            match if left == 0 { Verdict::Later } else { judge(seq) } {
+            let end = end.min(queue.next_seq()).min(seq + left);
+            let mut count = 1;
+            match if left == 0 { Verdict::Later } else { judge(seq..end) } {
                 Verdict::Deliver
                     if queue.messages().get(seq).is_some_and(|meta| meta.is_expired(now)) =>
                 {
                     self.sweeps.returned(key, seq)
                 }
                 Verdict::Deliver => {}
-                verdict @ (Verdict::Settle | Verdict::Unevaluated) => {
-                    let is_dead_letter = verdict == Verdict::Unevaluated && !queue.is_dlq();
-                    filter.reject(seq, live.leased.contains_key(&seq), is_dead_letter);
+                Verdict::Settle(rejected) => {
+                    assert!(
+                        (1..=end - seq).contains(&rejected),
+                        "only offered messages are judged"
+                    );
+                    count = rejected;
+                    filter.reject(seq..seq + count, &live.leased);
+                }
+                Verdict::Unevaluated => {
+                    if !queue.is_dlq() && !filter.has_rejected(seq) {
+                        filter.unevaluated.insert(seq);
+                    }
+                    filter.reject(seq..seq + 1, &live.leased);
                 }
                 Verdict::Broken => {
                     filter.is_broken = true;
@@ -146,8 +159,8 @@ impl Dispatch {
                 Verdict::NotReady => break false,
                 Verdict::Later => break true,
             }
-            filter.next = seq + 1;
-            left -= 1;
+            filter.next = seq + count;
+            left -= count;
         };
         if filter.next > before {
             self.make_runnable(key);
@@ -214,7 +227,9 @@ impl Dispatch {
         let filter = live.filter.get_or_insert_default();
         filter.is_broken = false;
         filter.leased.clear();
-        filter.unevaluated.retain(|seq| filter.leaving.contains_key(seq));
+        filter
+            .unevaluated
+            .retain(|seq| filter.unproposed.contains(*seq) || filter.proposed.contains(*seq));
         // If a crash undid one of those settlements, the new filter might deliver that message
         // after a later one of its key.
         let last_begun = group
@@ -222,9 +237,9 @@ impl Dispatch {
             .keys()
             .next_back()
             .max(group.leases.running.keys().next_back())
-            .max(live.restored.last())
-            .max(filter.leaving.keys().next_back());
-        filter.begun_below = last_begun.map_or(0, |seq| seq + 1).max(live.cursor);
+            .max(live.restored.last());
+        let begun_end = last_begun.map(|seq| seq + 1).max(filter.rejected_end());
+        filter.begun_below = begun_end.unwrap_or(0).max(live.cursor);
         filter.unsorted_below = queue.messages().plain_from().min(queue.next_seq());
         filter.next = if group.filter().is_some() { group.ack_floor() } else { Seq::MAX };
         if group.filter().is_none() {
@@ -258,18 +273,13 @@ impl Dispatch {
         while let Some(key) = self.filters.proposing.pop_first() {
             let Some(live) = self.groups.get_mut(&key) else { continue };
             let Some(filter) = &mut live.filter else { continue };
-            let mut seqs = std::mem::take(&mut filter.unproposed);
-            seqs.retain(|seq| {
-                filter
-                    .leaving
-                    .get_mut(seq)
-                    .is_some_and(|is_proposed| !std::mem::replace(is_proposed, true))
-            });
-            seqs.sort_unstable();
-            for seq in seqs.extract_if(.., |seq| filter.unevaluated.contains(seq)) {
-                // It may have expired or failed for the last time before the filter was set.
-                if !live.leaving.contains(&seq) {
-                    proposals.push(unevaluated_dead_letter(key, seq, now));
+            let mut seqs = filter.propose();
+            if !filter.unevaluated.is_empty() {
+                for seq in seqs.extract_if(.., |seq| filter.unevaluated.contains(seq)) {
+                    // It may have expired or failed for the last time before the filter was set.
+                    if !live.leaving.contains(&seq) {
+                        proposals.push(unevaluated_dead_letter(key, seq, now));
+                    }
                 }
             }
 
@@ -293,10 +303,14 @@ impl Dispatch {
             );
 
             let Some(filter) = &live.filter else { continue };
-            for seq in filter.leaving.keys() {
+            for seq in filter.unproposed.iter().chain(filter.proposed.iter()).flatten() {
                 assert!(
-                    !live.leased.contains_key(seq) && !context.group.is_settled(*seq),
+                    !live.leased.contains_key(&seq) && !context.group.is_settled(seq),
                     "{seq} leaves {key:?}, and is leased or settled"
+                );
+                assert!(
+                    filter.unproposed.contains(seq) != filter.proposed.contains(seq),
+                    "{key:?} proposes to settle {seq} only once"
                 );
             }
 

@@ -286,7 +286,9 @@ impl Dispatch {
             })));
         }
 
-        settled.retain(|seq| elsewhere.binary_search(seq).is_err());
+        if !elsewhere.is_empty() {
+            settled.retain(|seq| elsewhere.binary_search(seq).is_err());
+        }
         if !settled.is_empty() {
             let group = GroupKey { queue: queue.id, group: group.id };
             proposals.push(Proposal::FilterOut { group, seqs: settled, unmatched: dropped });
@@ -303,7 +305,8 @@ impl Dispatch {
         if queue.options.mode == Mode::Stream {
             return Vec::new();
         }
-        let mut left = seqs.to_vec();
+        let mut left = IntervalSet::default();
+        left.insert_all(seqs);
         // Filters run in the order of their groups. So the next group usually still needs the
         // messages, and the others need no check.
         for (id, other) in
@@ -313,15 +316,26 @@ impl Dispatch {
                 .groups
                 .get(&GroupKey { queue: queue.id, group: *id })
                 .and_then(|live| live.filter.as_ref());
-            left.retain(|seq| {
-                other.is_settled(*seq) || filter.is_some_and(|filter| filter.has_proposed(*seq))
-            });
+            let mut from = 0;
+            while let Some(seq) = left.next_at(from) {
+                let needed = match filter {
+                    Some(filter) => filter.next_needed_run(other, seq),
+                    None => other.next_unsettled_run(seq),
+                };
+                from = needed.end;
+                left.remove_range(needed);
+            }
+            // A dead letter keeps the message for its group.
+            if let (Some(filter), Some(first), Some(end)) = (filter, left.next_at(0), left.end()) {
+                for seq in filter.unevaluated.range(first..end) {
+                    left.remove(*seq);
+                }
+            }
             if left.is_empty() {
-                return left;
+                return Vec::new();
             }
         }
-        left.retain(|seq| !state.is_handled(queue.id, *seq));
-        left
+        left.iter().flatten().filter(|seq| !state.is_handled(queue.id, *seq)).collect()
     }
 
     /// Returns the other groups whose former filter may have settled this message.

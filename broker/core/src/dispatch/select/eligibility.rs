@@ -153,9 +153,9 @@ impl GroupDispatch {
                 return Ok(None);
             }
 
-            if self.filter.as_ref().is_some_and(|filter| !filter.has_passed(seq)) {
+            if let Some(rejected) = self.filter.as_ref().and_then(|it| it.rejected_run(seq)) {
                 self.step.charge_one()?;
-                self.cursor = seq + 1;
+                self.cursor = rejected.end.min(end);
                 continue;
             }
 

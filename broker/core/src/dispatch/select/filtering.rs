@@ -1,9 +1,12 @@
 //! [`Filtering`]: how far a group's filter has come. `filter/` runs it.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::ops::Range;
 
+use crate::collections::interval::{IntervalSet, runs_of};
+use crate::collections::seq_map::SeqMap;
 use crate::dispatch::context::Context;
+use crate::group::Group;
 use crate::ids::Seq;
 
 /// A filter waits for its consumers when the group has this many settled ranges, or `max_unsettled`
@@ -23,14 +26,13 @@ pub(crate) struct Filtering {
     /// Messages below this position may have a lane or a priority. All of them must be evaluated
     /// before the group can choose the first.
     pub(crate) unsorted_below: Seq,
-    /// The non-matching messages whose settlement is not durable yet, each with whether it was
-    /// proposed.
-    pub(crate) leaving: BTreeMap<Seq, bool>,
-    /// The subset of `leaving` that the next tick proposes.
-    pub(crate) unproposed: Vec<Seq>,
+    /// The non-matching messages whose settlement the next tick proposes.
+    pub(crate) unproposed: IntervalSet,
+    /// The non-matching messages whose settlement is proposed, and not durable yet.
+    pub(crate) proposed: IntervalSet,
     /// Messages that do not match, but were leased before. Their consumers may finish them.
     pub(crate) leased: BTreeSet<Seq>,
-    /// The subset of `leaving` and `leased` that could not be evaluated, and become dead letters.
+    /// The messages in those three sets that could not be evaluated, and become dead letters.
     pub(crate) unevaluated: BTreeSet<Seq>,
     /// It did not compile when it last ran, so a fetch must not wait for it.
     pub(crate) is_broken: bool,
@@ -48,18 +50,37 @@ impl Filtering {
     /// Whether an unsettled message has matched the filter.
     #[inline]
     pub(crate) fn has_passed(&self, seq: Seq) -> bool {
-        seq < self.next && !self.leaving.contains_key(&seq)
+        seq < self.next && !self.has_rejected(seq)
     }
 
     /// Whether a message does not match, and its settlement is not durable yet.
     pub(crate) fn has_rejected(&self, seq: Seq) -> bool {
-        self.leaving.contains_key(&seq)
+        self.rejected_run(seq).is_some()
     }
 
-    /// Whether the settlement of a message is proposed, and not durable yet. A dead letter does not
-    /// count, because it keeps the message for this group.
-    pub(crate) fn has_proposed(&self, seq: Seq) -> bool {
-        self.leaving.get(&seq) == Some(&true) && !self.unevaluated.contains(&seq)
+    /// Returns a run of such messages that contains `seq`.
+    #[inline]
+    pub(crate) fn rejected_run(&self, seq: Seq) -> Option<Range<Seq>> {
+        self.unproposed.find(seq).or_else(|| self.proposed.find(seq))
+    }
+
+    /// Returns the position after the last rejected message, or `None` if all settlements are
+    /// durable.
+    pub(crate) fn rejected_end(&self) -> Option<Seq> {
+        self.unproposed.end().max(self.proposed.end())
+    }
+
+    /// Returns the first run of messages at or above `seq` that its group has neither settled nor
+    /// proposed to settle.
+    pub(crate) fn next_needed_run(&self, group: &Group, mut seq: Seq) -> Range<Seq> {
+        loop {
+            let unsettled = group.next_unsettled_run(seq);
+            let unproposed = self.proposed.next_gap(unsettled.start);
+            if unproposed.start < unsettled.end {
+                return unproposed.start..unproposed.end.min(unsettled.end);
+            }
+            seq = unproposed.start;
+        }
     }
 
     /// Whether it has evaluated the messages below `end` as far as it can, and has proposed their
@@ -74,7 +95,9 @@ impl Filtering {
     pub(crate) fn holds_group(&self, context: Context<'_>) -> bool {
         self.awaits_handover
             || self.next < self.begun_below
-            || self.leaving.first_key_value().is_some_and(|(first, _)| *first < self.begun_below)
+            || [&self.unproposed, &self.proposed]
+                .iter()
+                .any(|set| set.iter().next().is_some_and(|first| first.start < self.begun_below))
             || (self.next < self.unsorted_below && self.limit_reached(context).is_none())
     }
 
@@ -87,44 +110,63 @@ impl Filtering {
         .then_some(limit)
     }
 
-    /// Takes a message from the group, as soon as it is not leased.
-    pub(crate) fn reject(&mut self, seq: Seq, is_leased: bool, is_dead_letter: bool) {
-        if is_dead_letter && !self.leaving.contains_key(&seq) {
-            self.unevaluated.insert(seq);
+    /// Takes messages from the group, each as soon as it is not `leased`.
+    pub(crate) fn reject(&mut self, seqs: Range<Seq>, leased: &SeqMap<u64>) {
+        let mut from = seqs.start;
+        if !leased.is_empty() {
+            for seq in seqs.clone().filter(|seq| leased.contains_key(seq)) {
+                self.leased.insert(seq);
+                self.settle(from..seq);
+                from = seq + 1;
+            }
         }
-        if is_leased {
-            self.leased.insert(seq);
-        } else {
-            self.settle(seq);
+        self.settle(from..seqs.end);
+    }
+
+    /// Queues the settlement of non-matching messages for the next tick, unless it is proposed.
+    fn settle(&mut self, mut seqs: Range<Seq>) {
+        while !seqs.is_empty() {
+            let gap = self.proposed.next_gap(seqs.start);
+            self.unproposed.insert(gap.start..gap.end.min(seqs.end));
+            seqs.start = gap.end;
         }
     }
 
-    /// Queues the settlement of a non-matching message for the next tick.
-    fn settle(&mut self, seq: Seq) {
-        if let Entry::Vacant(vacant) = self.leaving.entry(seq) {
-            vacant.insert(false);
-            self.unproposed.push(seq);
+    /// Returns the messages whose settlement must be proposed now, in order.
+    pub(crate) fn propose(&mut self) -> Vec<Seq> {
+        let mut seqs = Vec::new();
+        for run in std::mem::take(&mut self.unproposed).iter() {
+            self.proposed.insert(run.clone());
+            seqs.extend(run);
         }
+        seqs
     }
 
     /// Settles a non-matching message whose lease has ended without a settlement. The caller makes
     /// the group runnable.
     pub(crate) fn lease_ended(&mut self, seq: Seq) {
         if self.leased.remove(&seq) {
-            self.settle(seq);
+            self.settle(seq..seq + 1);
         }
     }
 
-    /// Drops the state of a settled message.
-    pub(crate) fn forget(&mut self, seq: Seq) {
-        self.leaving.remove(&seq);
-        self.leased.remove(&seq);
-        self.unevaluated.remove(&seq);
+    /// Drops the state of settled messages.
+    pub(crate) fn forget(&mut self, seqs: &[Seq]) {
+        for run in runs_of(seqs) {
+            self.proposed.remove_range(run.clone());
+            self.unproposed.remove_range(run.clone());
+            for set in [&mut self.leased, &mut self.unevaluated] {
+                if !set.is_empty() {
+                    set.extract_if(run.clone(), |_| true).for_each(drop);
+                }
+            }
+        }
     }
 
     /// Drops the state of the messages below `to`, which are settled.
     pub(crate) fn forget_below(&mut self, to: Seq) {
-        self.leaving = self.leaving.split_off(&to);
+        self.unproposed.remove_below(to);
+        self.proposed.remove_below(to);
         self.leased = self.leased.split_off(&to);
         self.unevaluated = self.unevaluated.split_off(&to);
     }

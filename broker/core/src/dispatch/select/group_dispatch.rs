@@ -202,9 +202,6 @@ impl GroupDispatch {
             self.restored.remove(&seq);
         }
 
-        if let Some(filter) = &mut self.filter {
-            filter.forget(seq);
-        }
         if !self.ready.is_empty() {
             self.ready.remove(&seq);
         }

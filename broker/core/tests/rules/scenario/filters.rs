@@ -31,8 +31,8 @@ impl Scenario {
                 .queue(key.queue)
                 .and_then(|queue| queue.groups()[&key.group].filter())
                 .expect("it has one");
-            self.dispatch.filter(&self.state, self.now, key, &mut |seq| {
-                let name = &self.names[&(key.queue, seq)];
+            self.dispatch.filter(&self.state, self.now, key, &mut |seqs| {
+                let name = &self.names[&(key.queue, seqs.start)];
                 if left == 0 {
                     return Verdict::Later;
                 }
@@ -43,7 +43,7 @@ impl Scenario {
                 if filter.expression.contains(&name[..1]) {
                     Verdict::Deliver
                 } else {
-                    Verdict::Settle
+                    Verdict::Settle(1)
                 }
             });
             has_judged = true;

@@ -218,15 +218,21 @@ impl World {
             && let Some(key) = self.dispatch.next_to_filter(&self.state)
         {
             let work = self.state.queue(WORK).expect("it was created first");
-            self.dispatch.filter(&self.state, self.now, key, &mut |seq| {
+            self.dispatch.filter(&self.state, self.now, key, &mut |seqs| {
                 let Some(left) = verdicts.checked_sub(1) else { return Verdict::Later };
                 verdicts = left;
-                let is_taken = takes(
-                    &work.groups()[&key.group],
-                    work.messages().get(seq).expect("it is not settled").size,
-                );
-                passed_over.extend((!is_taken).then_some(seq));
-                if is_taken { Verdict::Deliver } else { Verdict::Settle }
+                let is_taken = |seq: &Seq| {
+                    let size = work.messages().get(*seq).expect("it is not settled").size;
+                    takes(&work.groups()[&key.group], size)
+                };
+                // The shard rejects single messages as well as runs.
+                let most = if left.is_multiple_of(2) { 1 } else { usize::MAX };
+                let before = passed_over.len();
+                passed_over.extend(seqs.take(most).take_while(|seq| !is_taken(seq)));
+                match passed_over.len() - before {
+                    0 => Verdict::Deliver,
+                    rejected => Verdict::Settle(rejected as u64),
+                }
             });
         }
         for seq in passed_over {
