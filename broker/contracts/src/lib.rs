@@ -33,6 +33,7 @@ mod answer;
 pub mod bundled;
 mod canonical;
 mod cel;
+mod checked_files;
 pub mod compatibility;
 mod contract;
 mod descriptor_proto;
@@ -62,6 +63,7 @@ pub use self::{
     cel::{
         EXPRESSION_BYTES_MAX, equality::Equality, error::ExpressionError, selection::narrows_filter,
     },
+    checked_files::CheckedFiles,
     contract::{Contract, ContractFile},
     descriptors::{
         descriptor_set,

@@ -88,6 +88,16 @@ impl StoredFiles {
         StoredFiles::link(&raw_files)
     }
 
+    /// Links files that have passed the checks for a new contract.
+    pub(crate) fn link_checked(files: Vec<ContractFile>) -> Result<Arc<StoredFiles>, SchemaError> {
+        let raw_files: Vec<Bytes> = files.iter().map(|file| file.content.clone()).collect();
+        let linked = StoredFiles::link(&raw_files)?;
+        linked.hashed.get_or_init(|| files);
+        linked.breach.get_or_init(|| Ok(None));
+        linked.pool_check.get_or_init(|| Ok(()));
+        Ok(linked)
+    }
+
     /// Links the files of a descriptor set.
     ///
     /// # Errors
@@ -164,10 +174,14 @@ impl StoredFiles {
     pub fn check_pool(&self) -> Result<(), SchemaError> {
         // Lowering can lose features that only editions have. That limits the JSON mapping, but
         // does not refuse the contract.
-        if self.schema.files.iter().any(|file| file.syntax.is_edition()) {
+        if self.has_editions() {
             return Ok(());
         }
         self.pool_check.get_or_init(|| pool::check(self.raw_files.iter()).map_err(refused)).clone()
+    }
+
+    pub(crate) fn has_editions(&self) -> bool {
+        self.schema.files.iter().any(|file| file.syntax.is_edition())
     }
 
     pub(crate) fn hashed(&self) -> &[ContractFile] {

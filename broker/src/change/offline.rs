@@ -14,7 +14,7 @@ use qwerq_proto::wire::{self, DefinitionPart};
 
 use super::edit::{self, stored_schedule};
 use super::review::Case;
-use super::version::NewContract;
+use super::version::{NewContract, Sources};
 use crate::metrics::now_ms;
 
 /// The definitions of some queues, which have no clients and no messages. Any other queue is
@@ -97,8 +97,10 @@ impl Offline {
         let answer = Answer::of(&named.reply_type, &named.result_type);
         let contract = Contract::restore(&files.descriptor_set, &named.message_type, answer)
             .map_err(refusal)?;
-        let new =
-            NewContract { contract: Arc::new(contract), sources: Arc::new(files.sources.clone()) };
+        let new = NewContract {
+            contract: Arc::new(contract),
+            sources: Sources::new(files.sources.clone()),
+        };
         let active = change.before.contract.as_ref().map(|active| &active.record);
         let registered = self.registry.get(&edit.queue).unwrap_or_default();
         let stored = active.filter(|active| active.fingerprint == *new.contract.fingerprint());

@@ -1,6 +1,6 @@
 //! Turns the contract of a request into the version that a queue would store.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use qwerq_contracts::Contract;
 use qwerq_contracts::registry::{ContractVersion, QueueContract};
@@ -14,7 +14,29 @@ use sha2::{Digest as _, Sha256};
 pub struct NewContract {
     pub(crate) contract: Arc<Contract>,
     /// Its source files, if the request included them.
-    pub(crate) sources: Arc<Vec<wire::SourceFile>>,
+    pub(crate) sources: Arc<Sources>,
+}
+
+/// The source files of one or more contracts.
+#[derive(Debug, Default)]
+pub(crate) struct Sources {
+    pub(crate) files: Vec<wire::SourceFile>,
+    hashes: OnceLock<Vec<[u8; 32]>>,
+}
+
+impl Sources {
+    pub(crate) fn new(files: Vec<wire::SourceFile>) -> Arc<Sources> {
+        Arc::new(Sources { files, hashes: OnceLock::new() })
+    }
+
+    /// Returns the content address of each file. Only the first call computes them.
+    pub(crate) fn hashes(&self) -> &[[u8; 32]] {
+        self.hashes.get_or_init(|| self.files.iter().map(|file| text_hash(&file.text)).collect())
+    }
+
+    fn hashed(&self) -> impl Iterator<Item = (&wire::SourceFile, [u8; 32])> {
+        self.files.iter().zip(self.hashes().iter().copied())
+    }
 }
 
 impl NewContract {
@@ -40,7 +62,7 @@ impl NewContract {
             result_type: contract.result_type().map(str::to_owned),
             fingerprint: *contract.fingerprint(),
             files: contract.files().iter().map(|file| file.hash).collect(),
-            sources: self.sources.iter().map(|it| (it.path.clone(), text_hash(&it.text))).collect(),
+            sources: self.sources.hashed().map(|(file, hash)| (file.path.clone(), hash)).collect(),
             registered_at,
             registered_by,
         };
@@ -69,9 +91,7 @@ impl NewContract {
     /// Returns the content address and the bytes of each descriptor file and source text.
     pub(crate) fn files(&self) -> impl Iterator<Item = ([u8; 32], &[u8])> {
         let files = self.contract.files().iter().map(|file| (file.hash, file.content.as_ref()));
-        files.chain(
-            self.sources.iter().map(|source| (text_hash(&source.text), source.text.as_bytes())),
-        )
+        files.chain(self.sources.hashed().map(|(source, hash)| (hash, source.text.as_bytes())))
     }
 }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use qwerq_contracts::{Answer, Contract, SchemaError, StoredFiles, descriptor_set};
+use qwerq_contracts::{Answer, CheckedFiles, Contract, SchemaError, StoredFiles, descriptor_set};
 use qwerq_definition::rule::Protected;
 use qwerq_proto::mask::Reveal;
 use qwerq_proto::{ErrorCode, excerpt, wire};
@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use super::{Phase, Shared};
 use crate::change::review::Case;
-use crate::change::version::NewContract;
+use crate::change::version::{NewContract, Sources};
 use crate::session::Requester;
 use crate::shard::{ChangeRequest, Command, Review, Survey};
 
@@ -29,9 +29,9 @@ pub(super) async fn register(
 ) -> Result<(), wire::Error> {
     let protected = Protected::of_request(&register.compatibility_for)?;
     let set = std::mem::take(&mut register.descriptor_set);
-    let sources = Arc::new(std::mem::take(&mut register.sources));
+    let sources = Sources::new(std::mem::take(&mut register.sources));
     let types = [&register.message_type, &register.reply_type, &register.result_type];
-    let contract = compile(shared, set, sources, types).await?;
+    let contract = compile(shared, set, sources, types, Arc::default()).await?;
     run(
         shared,
         requester,
@@ -49,7 +49,9 @@ pub(super) async fn define(
 ) -> Result<(), wire::Error> {
     let files = std::mem::take(&mut define.files);
     let files: Vec<_> =
-        files.into_iter().map(|it| (it.descriptor_set, Arc::new(it.sources))).collect();
+        files.into_iter().map(|it| (it.descriptor_set, Sources::new(it.sources))).collect();
+    let checked = check_together(shared, files.iter().map(|(set, _)| set.clone()).collect()).await;
+    let checked = Arc::new(checked.unwrap_or_default());
     let mut contracts: Vec<Option<NewContract>> = Vec::new();
     for (index, edit) in define.queues.iter().enumerate() {
         let Some(named) = &edit.contract else {
@@ -66,7 +68,7 @@ pub(super) async fn define(
                 .with(format!("the request has no files with the index {}", named.files)));
         };
         let types = [&named.message_type, &named.reply_type, &named.result_type];
-        let compiled = compile(shared, set, sources, types).await;
+        let compiled = compile(shared, set, sources, types, Arc::clone(&checked)).await;
         contracts
             .push(Some(compiled.map_err(|error| error.detail("queue", excerpt(&edit.queue)))?));
     }
@@ -133,15 +135,28 @@ fn add_required_fields(request: &ChangeRequest, cases: &mut [Case]) {
     }
 }
 
+/// Checks the files that several descriptor sets share once for all. Returns `None` if each set
+/// must be checked alone.
+async fn check_together(shared: &Shared, sets: Vec<Bytes>) -> Option<CheckedFiles> {
+    if sets.len() < 2 {
+        return None;
+    }
+    let union = blocking(move || Ok(CheckedFiles::union(&sets))).await.ok()??;
+    let memory = shared.recent_files.memory_for(&union);
+    let _permit = shared.budget.try_take_for_contract(memory).await.ok()?;
+    blocking(move || Ok(CheckedFiles::of(&union))).await.ok()
+}
+
 /// Compiles a contract from the full names of its message, reply and result types.
 async fn compile(
     shared: &Shared,
     set: Bytes,
-    sources: Arc<Vec<wire::SourceFile>>,
+    sources: Arc<Sources>,
     types: [&String; 3],
+    checked: Arc<CheckedFiles>,
 ) -> Result<NewContract, wire::Error> {
     let [message, reply, result] = types.map(String::clone);
-    if let Some(long) = sources.iter().find(|source| source.path.len() > PATH_BYTES_MAX) {
+    if let Some(long) = sources.files.iter().find(|source| source.path.len() > PATH_BYTES_MAX) {
         return Err(ErrorCode::InvalidArgument.with(format!(
             "the path `{}` has {} bytes; shorten it to at most {PATH_BYTES_MAX}",
             excerpt(&long.path),
@@ -162,12 +177,15 @@ async fn compile(
         _ => shared.budget.try_take_for_contract(memory).await?,
     };
     let recent = Arc::clone(&shared.recent_files);
-    let contract = blocking(move || {
-        let files = StoredFiles::of_new_set(&set)?;
+    blocking(move || {
+        let files = checked.link(&set)?;
         recent.keep(&set, &files);
-        Contract::compile(&set, &message, Answer::of(&reply, &result))
-    });
-    Ok(NewContract { contract: Arc::new(contract.await?), sources })
+        let contract = Contract::compile(&set, &message, Answer::of(&reply, &result))?;
+        // Otherwise the shard would compute them.
+        sources.hashes();
+        Ok(NewContract { contract: Arc::new(contract), sources })
+    })
+    .await
 }
 
 /// Compiles or compares contracts on a blocking thread.

@@ -6,6 +6,7 @@
 
 mod mutate;
 mod target;
+mod together;
 
 use std::any::Any;
 use std::collections::BTreeMap;
