@@ -103,6 +103,13 @@ impl Messages {
         self.plain_from
     }
 
+    /// Whether messages from `seq` on may be delivered out of order, because of a lane, a priority
+    /// or an ordering key. Nearby messages that were removed or lie before `seq` can count too.
+    #[must_use]
+    pub fn may_be_reordered_from(&self, seq: Seq) -> bool {
+        self.plain_from > seq || self.chunks_in(&(seq..Seq::MAX)).any(Chunk::has_keys)
+    }
+
     /// Returns the position after the last one that the chunks cover, whether or not that still has
     /// a message.
     pub(crate) fn end(&self) -> Seq {

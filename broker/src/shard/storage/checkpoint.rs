@@ -428,8 +428,8 @@ impl Shard {
         self.sync_then(Some(Box::new(checkpoint)))
     }
 
-    /// Returns the queues whose small messages may stay in the journal. Messages with a lane or a
-    /// priority may not, because they are delivered out of order.
+    /// Returns the queues whose small messages may stay in the journal. Messages with a lane, a
+    /// priority or an ordering key may not, because they are delivered out of order.
     fn bulk_queues(&self, ranges: &[MessageRange]) -> BTreeSet<u32> {
         if self.checkpoints.bytes < self.checkpoints.batches * BULK_BATCH_BYTES {
             return BTreeSet::new();
@@ -437,7 +437,7 @@ impl Shard {
         let is_in_order = |first: &MessageKey| {
             let queue = self.state.queue(QueueId(first.queue));
             first.space == MessageKey::LIVE
-                && queue.is_some_and(|queue| queue.messages().plain_from() <= first.number)
+                && queue.is_some_and(|queue| !queue.messages().may_be_reordered_from(first.number))
         };
         ranges
             .iter()
@@ -533,6 +533,27 @@ mod tests {
 
     fn message() -> wire::PublishItem {
         wire::PublishItem { payload: "x".into(), ..wire::PublishItem::default() }
+    }
+
+    #[test]
+    fn bulk_messages_stay_in_the_journal_only_if_they_are_delivered_in_order() {
+        let data = tempfile::tempdir().expect("a folder");
+        let mut stepped = Stepped::start(data.path());
+        let keyed = wire::PublishItem { ordering_key: "a".to_owned(), ..message() };
+        let in_lane = wire::PublishItem { lane: "a".to_owned(), ..message() };
+        let queues =
+            [("plain", message(), true), ("keyed", keyed, false), ("lanes", in_lane, false)];
+        for (number, (name, item, stays)) in (1..).zip(queues) {
+            stepped.publish(number, name, item);
+            while stepped.turn() {}
+
+            let shard = &mut stepped.shard;
+            shard.checkpoints.bytes = shard.checkpoints.batches * BULK_BATCH_BYTES;
+            let queue = shard.state.queue_named(name).expect("the publish has created it").id.0;
+            let first = MessageKey { queue, space: MessageKey::LIVE, number: 0 };
+            let ranges = [MessageRange { first, locations: Vec::new() }];
+            assert_eq!(shard.bulk_queues(&ranges).contains(&queue), stays, "{name}");
+        }
     }
 
     #[tokio::test]

@@ -69,6 +69,11 @@ impl Chunk {
         self.length as u64 == CHUNK
     }
 
+    /// Whether one of its messages has an ordering key. That message may have been removed.
+    pub(super) fn has_keys(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
     /// Returns the metadata of the message at a position.
     #[inline]
     pub(super) fn get(&self, at: usize) -> Option<MessageMeta> {
