@@ -167,3 +167,66 @@ pub(crate) fn rule_warnings(contract: &Contract) -> Vec<String> {
     lines.extend_from_slice(contract.value_rules().warnings());
     lines
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::sync::Arc;
+
+    use qwerq_contracts::registry::{ContractVersion, Registry};
+    use qwerq_core::QueueOptions;
+    use qwerq_core::options::SchemaMode;
+    use qwerq_definition::{Definition, Sight};
+    use qwerq_test_support::regions::registration;
+
+    use super::*;
+    use crate::change::version::NewContract;
+
+    /// Returns whether the change to the last of these versions makes the shard read the backlog.
+    fn reads_backlog(versions: &[&str]) -> bool {
+        let registry = Arc::new(Registry::new());
+        let before = Definition::new("orders", QueueOptions::for_new_queues());
+        let mut change = Change { after: before.clone(), before, is_new: false };
+        for (number, fields) in (1..).zip(versions) {
+            if let Some(last) = &change.after.contract {
+                let contract = last.compiled.contract.clone();
+                registry.install("orders", ContractVersion { contract, ..*last.compiled }, true);
+            }
+            let text = format!("syntax = \"proto3\"; package shop; message Order {{ {fields} }}");
+            let set = registration("orders", &text).descriptor_set;
+            let contract = Arc::new(Contract::compile(&set, "shop.Order", None).unwrap());
+            let new = NewContract { contract, sources: Arc::default() };
+            let registered = registry.get("orders").unwrap_or_default();
+            change.before = change.after.clone();
+            change.after.contract =
+                Some(new.version(None, number, &registered, (0, String::new())).unwrap());
+        }
+
+        let linked = Linked {
+            registry: Arc::clone(&registry),
+            queues: Arc::default(),
+            dead_letter_filters: BTreeMap::new(),
+            filter_bytes: 0,
+            schema_mode: SchemaMode::Permissive,
+            has_messages: true,
+            sight: Sight::Values,
+            active_files: Vec::new(),
+            now_ms: 0,
+        };
+        let mut case = Case::new(change, linked, Some(Protected::Everybody));
+        case.usage.own.versions = registry.get("orders").unwrap_or_default();
+        case.plan_survey()
+    }
+
+    #[test]
+    fn the_backlog_is_read_only_if_the_candidate_may_misread_a_registered_version() {
+        let first = "string id = 1; int64 cents = 2;";
+        let second = "string id = 1; int64 cents = 2; string note = 3;";
+        assert!(!reads_backlog(&[first, second]));
+        assert!(!reads_backlog(&[first, second, &format!("{second} repeated Order parts = 4;")]));
+        assert!(!reads_backlog(&[first, "string id = 1; int64 total_cents = 2;"]));
+
+        assert!(reads_backlog(&[first, "string id = 1; int32 cents = 2;"]));
+        assert!(reads_backlog(&[first, "string id = 1;", "string id = 1; string note = 2;"]));
+    }
+}
