@@ -82,6 +82,39 @@ fn two_teams_types_of_one_name_fit_into_one_pool() {
 }
 
 #[test]
+fn a_service_has_only_the_types_of_its_files_that_it_uses() {
+    let (broker, client) = start(&[]);
+    let shop = "syntax = 'proto2'; import 'common.proto';
+        message Order { optional Outer.Inner inner = 1; optional Colors.Color color = 2; extensions 8, 9; }
+        message Holder { extend Order { optional Note note = 8; } }
+        message Note {}
+        extend Order { optional Kind kind = 9; }
+        message OtherJob { optional Unused unused = 1; extensions 1000; }
+        extend OtherJob { optional Note other = 1000; }";
+    let common = "syntax = 'proto2';
+        message Outer { message Inner {} message Sibling { map<string, Money> prices = 1; } }
+        message Colors { enum Color { RED = 0; } }
+        message Money {}
+        enum Kind { PLAIN = 0; }
+        enum Unused { NONE = 0; }";
+    let sources = json!({"shop.proto": shop, "common.proto": common});
+    let body = json!({"files": sources, "root": "shop.proto", "message_type": "Order"});
+    rest(&broker, "POST", "schemas/shop", &body).ok();
+
+    let mut pool = DescriptorPool::new();
+    pool.add_file_descriptor_protos(files(&client, "qwerq.q_shop.c_active.Queue").unwrap())
+        .unwrap();
+    let mut names = Vec::new();
+    for file in pool.files().filter(|file| file.package_name() == "qwerq.q_shop.c_active.types") {
+        names.extend(file.messages().map(|it| it.name().to_owned()));
+        names.extend(file.enums().map(|it| it.name().to_owned()));
+        names.extend(file.extensions().map(|it| it.name().to_owned()));
+    }
+    names.sort();
+    assert_eq!(names, ["Colors", "Holder", "Kind", "Money", "Note", "Order", "Outer", "kind"]);
+}
+
+#[test]
 fn a_token_sees_only_the_contracts_that_it_may_get() {
     const ADMIN: &str = "the-admin-token-of-this-test";
     let broker = Broker::start(&["--grpc-port", "0", "--auth-token", ADMIN]);

@@ -14,6 +14,7 @@ use protox::file::{FileResolver, GoogleFileResolver};
 use qwerq_contracts::rpc::{Package, SHARED_PATH, Service};
 use qwerq_web::contracts::Types;
 
+use super::used_types::UsedTypes;
 use crate::descriptors;
 
 /// The name of each queue's service. Its package tells them apart.
@@ -56,7 +57,9 @@ pub(super) fn of(package: &Package, types: &Types) -> Result<DescriptorPool, Str
     source += &service.to_string();
 
     let path = format!("{}/service.proto", package.to_string().replace('.', "/"));
-    let file = own.iter().map(|file| mover.file(file)).collect();
+    let roots = [Some(&types.message), types.result.as_ref()].into_iter().flatten().cloned();
+    let used = UsedTypes::of(roots, |file| mover.well_known.contains(file.name()));
+    let file = own.iter().map(|file| mover.file(used.in_file(file))).collect();
     descriptors::compile(&[(&path, &source)], FileDescriptorSet { file })
         .map_err(|it| it.to_string())
 }
@@ -111,18 +114,15 @@ impl Mover<'_> {
         file.is_some_and(|file| self.well_known.contains(file.name()))
     }
 
-    fn file(&self, file: &FileDescriptor) -> FileDescriptorProto {
-        let mut moved = file.file_descriptor_proto().clone();
-        moved.name = Some(self.path(file.name()));
-        moved.package = Some(match file.package_name() {
+    fn file(&self, mut moved: FileDescriptorProto) -> FileDescriptorProto {
+        moved.name = Some(self.path(moved.name()));
+        moved.package = Some(match moved.package() {
             "" => self.package.clone(),
             own => format!("{}.{own}", self.package),
         });
         for import in &mut moved.dependency {
             *import = self.path(import);
         }
-        moved.service.clear();
-        moved.source_code_info = None;
         self.extensions(&mut moved.extension);
         moved.message_type.iter_mut().for_each(|message| self.message(message));
         moved

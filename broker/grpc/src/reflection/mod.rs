@@ -3,6 +3,7 @@
 
 mod files;
 mod messages;
+mod used_types;
 
 use std::sync::Arc;
 use std::time::Duration;
