@@ -249,17 +249,43 @@ impl Masks {
         })
     }
 
+    /// Returns the numbers of the fields that have the number or the name of a marked field. No
+    /// other field of the place can be masked.
+    fn numbers_like_marks(&self, place: PlaceId) -> BTreeSet<u32> {
+        let types = &self.places[place].types;
+        let mut marked = BTreeSet::new();
+        for &(at, message) in types {
+            let Some(Marks { tables, is_marked, .. }) = self.marks(at) else { continue };
+            for index in tables.field_range(message).filter(|index| is_marked[*index as usize]) {
+                let field = tables.field(index);
+                marked.insert((field.number, tables.field_name(field)));
+            }
+        }
+
+        let mut numbers = BTreeSet::new();
+        for (number, name) in marked {
+            numbers.insert(number);
+            for &(at, message) in types {
+                let tables = self.tables(at);
+                let has_name = |index: &u32| tables.field_name(tables.field(*index)) == name;
+                // A search by name compares every field, so it is the last resort.
+                if tables.find_field(message, number).filter(has_name).is_none()
+                    && let Some(index) = tables.field_named(message, name)
+                {
+                    numbers.insert(tables.field(index).number);
+                }
+            }
+        }
+        numbers
+    }
+
     /// Returns the numbers of the masked fields without presence. They get a mask even if they are
     /// absent, because absence would tell that a value is zero, false or empty.
     fn always_masked(&mut self, place: PlaceId) -> Arc<[u32]> {
         if let Some(known) = &self.places[place].always_masked {
             return Arc::clone(known);
         }
-        let mut numbers = BTreeSet::new();
-        for &(at, message) in &self.places[place].types {
-            let tables = self.tables(at);
-            numbers.extend(tables.field_range(message).map(|index| tables.field(index).number));
-        }
+        let mut numbers = self.numbers_like_marks(place);
         numbers.retain(|number| {
             let step = self.step(place, *number);
             step.is_masked && step.declared.is_some_and(|field| !field.has_presence)
@@ -268,5 +294,58 @@ impl Masks {
         let numbers: Arc<[u32]> = numbers.into_iter().collect();
         self.places[place].always_masked = Some(Arc::clone(&numbers));
         numbers
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use qwerq_test_support::rng::Rng;
+
+    use super::*;
+
+    /// Compiles a version whose fields are each a name, a number, and whether it is marked.
+    fn version(fields: impl Iterator<Item = (usize, usize, bool)>) -> Arc<ContractVersion> {
+        let mut text = "syntax = \"proto3\"; message M {".to_owned();
+        for (name, number, is_marked) in fields {
+            text += &format!("string f{name} = {number} [debug_redact = {is_marked}];");
+        }
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("m.proto"), text + "}").unwrap();
+        let mut compiler = protox::Compiler::new([folder.path()]).unwrap();
+        let set = compiler.open_file("m.proto").unwrap().encode_file_descriptor_set();
+        let contract = Contract::restore(&set, "M", None).unwrap();
+        Arc::new(ContractVersion { version: 1, registered_at: 0, contract })
+    }
+
+    #[test]
+    fn fields_that_later_versions_add_are_not_followed_through_all_versions() {
+        let with = |count| version((1..=count).map(|number| (number, number, number == 1)));
+        let mut masks = Masks::new(&with(1), (2..=10).map(with));
+        let root = masks.root(Side::Message);
+        assert_eq!(*masks.always_masked(root), [1]);
+        assert_eq!(masks.steps.len(), 1);
+    }
+
+    #[test]
+    fn every_masked_field_is_found_through_new_names_and_numbers() {
+        let mut rng = Rng::new(20_270_109);
+        let mut versions = Vec::new();
+        for _ in 0..12 {
+            let mut names = [1, 2, 3, 4, 5, 6];
+            let mut numbers = names;
+            rng.shuffle(&mut names);
+            rng.shuffle(&mut numbers);
+            let marked = rng.below(4);
+            versions.push(version((0..3).map(|at| (names[at], numbers[at], at == marked))));
+        }
+
+        for _ in 0..200 {
+            rng.shuffle(&mut versions);
+            let mut masks = Masks::new(&versions[0], versions[1..3].iter().cloned());
+            let root = masks.root(Side::Message);
+            let found = masks.always_masked(root);
+            let masked = (1..=6).filter(|number| masks.step(root, *number).is_masked);
+            assert_eq!(*found, Vec::from_iter(masked));
+        }
     }
 }
