@@ -155,7 +155,7 @@ async fn measure<const N: usize>(
             let mut connections = blocking(address, api, open_all).await?;
             let mut pace = load.pace();
             let before = broker.cpu_time()?;
-            let (sent, _still_open) = blocking(address, api, move |_, api| {
+            let (sent, still_open) = blocking(address, api, move |_, api| {
                 while pace.due_blocking(1) > 0 {
                     round(&mut connections, api)?;
                 }
@@ -164,6 +164,13 @@ async fn measure<const N: usize>(
             .await?;
             total.cpu += broker.cpu_time()?.saturating_sub(before);
             total.messages += sent * (CONNECTIONS * count) as u64;
+
+            // A gRPC client has a runtime, which must not be dropped inside this one.
+            let close = move |_: &str, _: &Api| {
+                drop(still_open);
+                Ok(())
+            };
+            blocking(address, api, close).await?;
         }
     }
 
