@@ -44,7 +44,8 @@ impl GrpcClient {
             socket.set_nodelay(true)?;
             let mut settings = h2::client::Builder::new();
             settings.initial_connection_window_size(WINDOW_BYTES);
-            let (sender, connection) = settings.handshake(socket).await.map_err(io::Error::other)?;
+            let (sender, connection) =
+                settings.handshake(socket).await.map_err(io::Error::other)?;
             tokio::spawn(connection);
             io::Result::Ok(sender)
         })?;
