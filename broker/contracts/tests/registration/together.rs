@@ -17,8 +17,8 @@ fn job(n: usize, edit: fn(&mut FileDescriptorProto)) -> Bytes {
     );
     let name = format!("job{n}.proto");
     let set = compile_sources(&[("money.proto", &money), (&name, &job)]);
-    let mut set = FileDescriptorSet::decode(&*set).unwrap();
-    edit(set.file.iter_mut().find(|file| file.name() == name).unwrap());
+    let mut set = FileDescriptorSet::decode(&*set).expect("the compiler writes a valid set");
+    edit(set.file.iter_mut().find(|file| file.name() == name).expect("the set has the file"));
     set.encode_to_vec().into()
 }
 
