@@ -50,7 +50,8 @@ fn a_dead_letter_queue_over_its_limit_stops_only_the_publishers_of_its_source() 
 
         // Each purge makes room for two.
         for expected in [[5, 7], [9, 11]] {
-            run_ok(&broker, &["queue", "purge", dlq, "--yes"]);
+            let purge = broker.run(&["queue", "purge", dlq, "--yes"]);
+            assert!(purge.status.success(), "{purge:?}");
             until("the next ones are dead letters", || raw.info(dlq).depth == 2);
             assert_eq!(numbers(&raw.stored(dlq)), expected);
         }
