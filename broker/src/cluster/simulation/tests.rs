@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::ledger::Covered;
 use super::world::run;
 
-/// The seeds that plain `cargo test` runs, at about a second each. `cargo xtask test` continues
+/// The seeds that plain `cargo test` runs, at a few seconds each. `cargo xtask test` continues
 /// from here; see `xtask/src/simulate.rs`.
 const SEEDS: u64 = 4;
 
