@@ -29,7 +29,8 @@ impl Server {
     pub async fn start<B: Broker>(program: &Path, parent: &Path, cores: Cores) -> Result<Server> {
         let ports = free_ports()?;
         pin(cores.server)?;
-        let mut server = Server::spawn(parent, ports[0], |folder| B::server(program, folder, ports))?;
+        let mut server =
+            Server::spawn(parent, ports[0], |folder| B::server(program, folder, ports))?;
         pin(cores.client)?;
         let started = Instant::now();
         while !server.output().contains(B::READY) {
