@@ -12,7 +12,7 @@ use crate::support::raw::Raw;
 
 const QUEUES: usize = 20;
 
-/// The size of the comment in the file that all contracts import.
+/// The padding of `money.proto`, which makes a repeated download of that shared file stand out.
 const SHARED_BYTES: usize = 100_000;
 
 /// Returns a project whose queues have a file each, and import `money.proto`.

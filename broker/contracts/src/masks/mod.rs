@@ -249,8 +249,8 @@ impl Masks {
         })
     }
 
-    /// Returns the numbers of the fields that have the number or the name of a marked field. No
-    /// other field of the place can be masked.
+    /// Returns the numbers of the fields that may be masked: those that share their number or name
+    /// with a field that some version marks with `debug_redact`.
     fn numbers_like_marks(&self, place: PlaceId) -> BTreeSet<u32> {
         let types = &self.places[place].types;
         let mut marked = BTreeSet::new();

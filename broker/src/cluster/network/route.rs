@@ -40,7 +40,7 @@ pub(crate) struct TcpRoute {
 }
 
 impl TcpRoute {
-    /// Returns the function that makes this node's routes.
+    /// Returns a function that creates the route to another node from its id and address.
     pub(crate) fn maker(
         identity: &Arc<Identity>,
         log: &Log<DiskFiles>,

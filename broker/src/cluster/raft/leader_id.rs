@@ -65,7 +65,8 @@ impl RaftLeaderId for LeaderId {
         self.term
     }
 
-    /// Returns 0, which is no node's id, if there is no candidate.
+    /// Returns the node that was voted for. openraft needs an id even if this node has not voted
+    /// in its term, so the result is then 0, which no node has.
     fn node_id(&self) -> &u64 {
         self.voted_for.as_ref().unwrap_or(&0)
     }

@@ -28,7 +28,7 @@ const COMMIT_INDEX_DELAY: Duration = Duration::from_millis(10);
 
 /// The sending half of a connection.
 pub(crate) trait Requests: Send + Sync + 'static {
-    /// Sends a request whole, or fails if the connection makes no progress.
+    /// Writes a request to the follower without waiting for the answer. Fails if the write stalls.
     fn send(&mut self, request: &AppendRequest) -> impl Future<Output = io::Result<()>> + Send;
 }
 

@@ -71,7 +71,8 @@ pub(super) struct FollowerAnswers {
     arrived: UnboundedReceiver<Appended>,
 }
 
-/// Opens a connection. Some followers take few requests at once, as one of an older release does.
+/// Opens a connection with a random limit on unanswered requests. In a rolling upgrade, followers
+/// differ in that limit.
 pub(super) async fn connect(
     route: &SimRoute,
 ) -> io::Result<Connection<LeaderRequests, FollowerAnswers>> {
