@@ -8,10 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use qwerq_core::{Body, Entry};
 
+use super::durability::Durability;
 use super::limits::Limits;
 use super::runtime::{now, stamp};
 use super::shard::number_of;
 use crate::cluster::leadership::Leadership;
+use crate::cluster::raft::apply_queue::{Committed, Content};
 use crate::cluster::raft::types::LogId;
 use crate::cluster::turn::Turn;
 
@@ -150,6 +152,7 @@ struct Inner {
     covered: Covered,
     /// The log id and the checksum of the committed entry at each index.
     committed: BTreeMap<u64, (LogId, u32)>,
+    durability: Durability,
     /// The node that Raft elected in each term.
     leaders: BTreeMap<u64, u64>,
     /// The node whose shard began to serve in each term.
@@ -234,6 +237,11 @@ impl Ledger {
         }
     }
 
+    /// Reports an event to the checker of the disks.
+    pub(super) fn durability(&self, tell: impl FnOnce(&mut Durability)) {
+        tell(&mut self.lock().durability);
+    }
+
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
@@ -263,11 +271,17 @@ impl Ledger {
     }
 
     /// Records that a node applies an entry, and checks that all nodes agree on it.
-    pub(super) fn applies(&self, node: u64, log_id: LogId, bytes: &Bytes) {
+    pub(super) fn applies(&self, node: u64, entry: &Committed) {
+        let log_id = entry.log_id;
+        let bytes = match &entry.content {
+            Content::Turn(bytes, _) => bytes,
+            Content::Membership(_) | Content::Blank => &Bytes::new(),
+        };
         let hash = crc32c::crc32c(bytes);
         let known = {
             let mut inner = self.lock();
             if !inner.committed.contains_key(&log_id.index) {
+                inner.durability.commits(node, entry);
                 inner.commits(log_id, bytes);
             }
             *inner.committed.entry(log_id.index).or_insert((log_id, hash))

@@ -2,13 +2,14 @@
 //! the lease, healing and the leadership rules are real. The network, the disks, the clocks and the
 //! order of all steps follow from the seed.
 //!
-//! See `world/` (a run), `ledger.rs` and `limits.rs` (the invariants), `shard.rs` (the shard's
-//! setup) and `runtime.rs` (the executor). docs/contributing/testing.md lists the faults. `cargo
-//! xtask simulate --cluster --seed N` (`QWERQ_SIM_SEED`) replays a seed.
+//! See `world/` (a run), `ledger.rs`, `durability.rs` and `limits.rs` (the invariants), `shard.rs`
+//! (the shard's setup) and `runtime.rs` (the executor). docs/contributing/testing.md lists the
+//! faults. `cargo xtask simulate --cluster --seed N` (`QWERQ_SIM_SEED`) replays a seed.
 
 mod claimant;
 mod clients;
 mod connection;
+mod durability;
 mod ledger;
 mod limits;
 mod network;

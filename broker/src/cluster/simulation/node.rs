@@ -8,7 +8,6 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use qwerq_storage::journal::{self, Journal, JournalError, PipelinedSync};
 use qwerq_storage::store::{Applied, Capacity, Store, StoreOptions};
@@ -19,7 +18,7 @@ use super::runtime::{dice, on_node, random_duration, ring, sleep, spawn_on, up_t
 use super::shard::{Shown, Watched, checkpoint, deps, found, generation};
 use crate::cluster::link::{Link, NodeFlags};
 use crate::cluster::raft::applied_state::AppliedState;
-use crate::cluster::raft::apply_queue::{ApplyQueue, Committed, Content};
+use crate::cluster::raft::apply_queue::ApplyQueue;
 use crate::cluster::raft::election;
 use crate::cluster::raft::election_timeout::ElectionTimeout;
 use crate::cluster::raft::hard_state::HardState;
@@ -120,12 +119,14 @@ impl Node {
     /// A node with an empty disk.
     pub(super) fn new(id: u64, net: &Net, home: &std::path::Path) -> Node {
         let dir = home.join(format!("node-{id}"));
+        let journal = files();
+        net.ledger.durability(|durability| durability.replace(id, journal.clone()));
         Node {
             id,
             net: net.clone(),
             dir,
             hard_state: files(),
-            journal: files(),
+            journal,
             begins_after: None,
             slow: false,
             latency: Duration::ZERO,
@@ -134,6 +135,11 @@ impl Node {
             election_timeout: None,
             up: None,
         }
+    }
+
+    fn use_journal(&mut self, journal: SimFiles) {
+        self.net.ledger.durability(|durability| durability.replace(self.id, journal.clone()));
+        self.journal = journal;
     }
 
     /// Makes this node a founding member of a cluster.
@@ -173,7 +179,7 @@ impl Node {
         std::fs::rename(&incoming, &store).unwrap();
         let store = Store::open(&store, store_options()).unwrap();
         let applied = store.applied().unwrap();
-        self.journal = files();
+        self.use_journal(files());
         self.begins_after = Some(applied);
         let mut hard_state =
             HardState::load(&self.hard_state).unwrap().unwrap_or_else(|| HardState::new(self.id));
@@ -225,7 +231,7 @@ impl Node {
                 self.net.ledger.note(self.id, format!("is damaged and begins empty: {error}"));
                 hard_state.lose_log();
                 hard_state.save(&self.hard_state).unwrap();
-                self.journal = files();
+                self.use_journal(files());
                 self.begins_after = None;
                 std::fs::remove_dir_all(self.dir.join("store")).unwrap();
                 self.open(&hard_state)
@@ -261,10 +267,7 @@ impl Node {
         let mut machine = StateMachine::new(log.clone(), Arc::clone(&queue), Arc::clone(&store));
         machine.witness = Box::new({
             let (node, ledger) = (self.id, self.net.ledger.clone());
-            move |Committed { log_id, content }| match content {
-                Content::Turn(bytes, _) => ledger.applies(node, *log_id, bytes),
-                _ => ledger.applies(node, *log_id, &Bytes::new()),
-            }
+            move |entry| ledger.applies(node, entry)
         });
         let deps = deps(self.id, &self.dir, to_shard, self.net.ledger.has_limits());
         let to_itself = SimRoute {
@@ -411,7 +414,7 @@ impl Node {
     /// Replaces its disk with an empty one, as if a volume were not mounted.
     pub(super) fn lose_disk(&mut self) {
         self.hard_state = files();
-        self.journal = files();
+        self.use_journal(files());
         self.begins_after = None;
         for part in ["store", "incoming"] {
             let path = self.dir.join(part);
@@ -443,6 +446,8 @@ impl Node {
         }
 
         let at = dice(|rng| 200 + rng.below(end / 2));
+        // Record what the node had synced before the damage.
+        self.use_journal(self.journal.clone());
         self.journal.damage(name, |bytes| bytes[at] ^= 0x5a);
         true
     }

@@ -69,6 +69,19 @@ fn corrupt(disk: &SimFiles, file: &str, byte: usize) {
 }
 
 #[test]
+fn a_pipelined_batch_is_durable_only_after_its_sync() {
+    let disk = SimFiles::new(0);
+    let is_durable = |text| String::from_utf8_lossy(&disk.durable_bytes()).contains(text);
+    let mut journal = fresh(&disk, Durability::Fsync);
+    append(&mut journal, &["first"]);
+    let (_, sync) = journal.append_pipelined(batch(&["second"])).unwrap();
+    assert!(is_durable("first") && !is_durable("second"));
+
+    sync.run().unwrap();
+    assert!(is_durable("second"));
+}
+
+#[test]
 fn a_damaged_last_batch_is_dropped_as_a_torn_tail() {
     let written = SimFiles::new(0);
     let mut journal = fresh(&written, Durability::Fsync);

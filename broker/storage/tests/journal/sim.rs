@@ -165,6 +165,16 @@ impl SimFiles {
         let disk = self.disk();
         disk.inodes[disk.names[name]].cached.clone()
     }
+
+    /// The bytes that are certain to survive a power loss, of one file after the other.
+    pub(crate) fn durable_bytes(&self) -> Vec<u8> {
+        let disk = self.disk();
+        let mut bytes = Vec::new();
+        for inode in disk.synced_names.values() {
+            bytes.extend_from_slice(&disk.inodes[*inode].synced);
+        }
+        bytes
+    }
 }
 
 impl Disk {

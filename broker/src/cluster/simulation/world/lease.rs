@@ -6,7 +6,8 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use qwerq_proto::wire;
 
-use super::{WORLD, World, rpc, runtime, spawn_on};
+use super::{WORLD, World, runtime, spawn_on};
+use crate::cluster::raft::rpc;
 use crate::cluster::raft::transfer::{self, Notice};
 use crate::cluster::simulation::connection::Connection;
 use crate::limits::{LEADER_HEARTBEAT, LEADER_LEASE};

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use super::{NetworkFaults, RECOVERY, World, runtime, spawn_on, voters};
+use super::{NetworkFaults, RECOVERY, World, runtime, spawn_on};
+use crate::cluster::membership::voters;
 
 /// Long enough for a change, and too short for an election.
 const A_MOMENT: Duration = Duration::from_millis(300);
