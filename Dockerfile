@@ -18,8 +18,11 @@ RUN find . -name Cargo.toml -o -name Cargo.lock \
 
 FROM toolchain AS build
 # `release` is the profile of `cargo install`. Published images and Compose use `dist`, which runs
-# slightly faster, but needs much more time and memory to build (docs/operations/operating.md).
+# slightly faster, but needs much more time and memory to build (docs/operations/production.md).
+# `dev` is unoptimised, for a first try.
 ARG PROFILE=release
+# Each crate is compiled once, so the incremental cache of `dev` would only take time and space.
+ENV CARGO_INCREMENTAL=0
 # Cargo runs one compiler per core. With many cores and little memory, pass a lower number.
 ARG CARGO_BUILD_JOBS=default
 # Compile the dependencies in a layer of their own.

@@ -4,12 +4,12 @@ use super::Addresses;
 use crate::config::Config;
 use crate::front_end::FrontEnd;
 
-/// The warning that `serve` and `bench` print in a dev build, such as that of `cargo run`. `None`
-/// in a release build.
+/// The warning that `serve` and `bench` print in a dev build, such as that of `cargo run` or the
+/// demo's image. `None` in a release build.
 pub const UNOPTIMISED_WARNING: Option<&str> = if cfg!(debug_assertions) {
     Some(
-        "this is an unoptimised build, which is many times slower; for real use, run `cargo \
-         install --locked --path .`",
+        "this is an unoptimised build, which is many times slower; for real use, run `docker build \
+         . -t qwer-q` or `cargo install --force --locked --path .` in the clone",
     )
 } else {
     None

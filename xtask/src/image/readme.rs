@@ -17,6 +17,9 @@ use crate::step::{output_of, root};
 /// The reader's user and group id, which is neither root's nor the image's.
 const READER_ID: u32 = 1234;
 
+/// The tag under which the README builds the image.
+const TAG: &str = "qwer-q:unoptimised";
+
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The flags of `docker run` that the test can imitate. Any other, such as `--network`, fails it.
@@ -34,7 +37,7 @@ struct DockerRun {
     volume: Option<String>,
     #[arg(short)]
     workdir: Option<String>,
-    #[arg(value_parser = ["qwer-q"])]
+    #[arg(value_parser = [TAG])]
     _image: String,
     #[arg(trailing_var_arg = true)]
     command: Vec<String>,
@@ -141,7 +144,7 @@ impl<'a> Reader<'a> {
         let line = readme
             .lines()
             .filter_map(|line| line.strip_prefix("docker "))
-            .find(|line| line.contains(&format!(" qwer-q {subcommand} ")))
+            .find(|line| line.contains(&format!(" {TAG} {subcommand} ")))
             .with_context(|| format!("the README does not run `{subcommand}` with Docker"))?;
 
         let script = format!("id() {{ echo {READER_ID}; }}; printf '%s\\n' {line}");
