@@ -2,7 +2,7 @@
 #
 # The binary is linked statically, so the image needs no shell or packages. It uses glibc instead of
 # musl, whose allocator is slow with threads (docs/adr/development/0017-container-image.md).
-FROM rust:1.100.1-slim-bookworm AS toolchain
+FROM rust:1.100.1-slim-trixie AS toolchain
 WORKDIR /src
 
 # Collect the manifests, and a stub for each target. Source edits do not change this stage's output,

@@ -22,7 +22,7 @@ runs:
     # Restoring and saving are separate steps, so that a job that fails later still fills the cache.
     - id: cache
       if: steps.download.outputs.installed != 'true'
-      uses: actions/cache/restore@v5
+      uses: actions/cache/restore@v6
       with:
         path: ${{ steps.download.outputs.folder }}
         key: ${{ steps.download.outputs.cache-key }}
@@ -34,7 +34,7 @@ runs:
         SETUP_FOLDER: ${{ steps.download.outputs.folder }}
 
     - if: steps.download.outputs.installed != 'true' && steps.cache.outputs.cache-hit != 'true'
-      uses: actions/cache/save@v5
+      uses: actions/cache/save@v6
       with:
         path: ${{ steps.download.outputs.folder }}
         key: ${{ steps.download.outputs.cache-key }}

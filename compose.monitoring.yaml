@@ -6,7 +6,7 @@
 # PROMETHEUS_QWERQ_TOKEN in .env to the secret that `qwer-q token create prometheus --monitor '*'` prints.
 services:
   prometheus:
-    image: prom/prometheus:v3.5.0
+    image: prom/prometheus:v3.16.0
     ports:
       - "127.0.0.1:9090:9090"
     volumes:
@@ -27,7 +27,7 @@ services:
     command: ["--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus"]
     restart: unless-stopped
   grafana:
-    image: grafana/grafana:12.1.0
+    image: grafana/grafana:13.3.2
     ports:
       - "127.0.0.1:3000:3000"
     environment:

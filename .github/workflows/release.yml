@@ -16,7 +16,7 @@ jobs:
   tag:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - if: github.event_name == 'push'
         run: cargo --locked xtask release check "$GITHUB_REF_NAME"
 
@@ -30,7 +30,7 @@ jobs:
     needs: [tag]
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: cargo publish --workspace --locked --dry-run
 
   # Each runner builds for its own platform, starts the packed binary, and sends a message through it.
@@ -42,7 +42,7 @@ jobs:
         os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]
     runs-on: ${{ matrix.os }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - name: Show the version of glibc, whose source the release must offer
         if: runner.os == 'Linux'
         run: dpkg-query --show libc6-dev
@@ -50,7 +50,7 @@ jobs:
         env:
           # A Rust project from `init` depends on the tag in this repository.
           QWERQ_RELEASE_REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.os }}
           path: target/packages/*.*
@@ -64,8 +64,8 @@ jobs:
       contents: write # the release's page, and the tags of the Go modules
       packages: write # the image
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/download-artifact@v7
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: packages-*
           path: target/packages
@@ -88,18 +88,18 @@ jobs:
       contents: read
       id-token: write # trusted publishing to the registries of crates, npm and PyPI
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/download-artifact@v7
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: packages-*
           path: target/packages
           merge-multiple: true
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
           package-manager-cache: false
       # Building the client's wheel imports the client.
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version: 3.15.1
       # This builds xtask before the 30 minutes of the next step's token begin.
@@ -123,7 +123,7 @@ jobs:
       name: github-pages
       url: ${{ steps.pages.outputs.page_url }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: cargo --locked xtask book
       - uses: actions/upload-pages-artifact@v5
         with:

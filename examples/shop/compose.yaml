@@ -2,7 +2,7 @@
 # some minutes. The password is for this example only, so the ports are open to this machine only.
 services:
   postgres:
-    image: postgres:17
+    image: postgres:19
     ports:
       - "127.0.0.1:5432:5432"
     environment:
@@ -12,7 +12,7 @@ services:
       - ./tables.sql:/docker-entrypoint-initdb.d/1-shop.sql:ro
       # This is what `qwer-q outbox sql` prints. Make it one of your own migrations.
       - ../../cli/outbox/src/tables.sql:/docker-entrypoint-initdb.d/2-outbox.sql:ro
-      - postgres-data:/var/lib/postgresql/data
+      - postgres-data:/var/lib/postgresql
     healthcheck:
       # It listens on TCP only after the scripts above have run.
       test: ["CMD", "pg_isready", "--host", "127.0.0.1", "--username", "shop"]

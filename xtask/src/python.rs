@@ -32,6 +32,7 @@ const CLIENTS: &[&str] = &[
     MYPY,
     "opentelemetry-sdk==1.46.2",
     PROTOBUF,
+    "pydantic==2.14.4",
     "pytest==9.2.0",
     PROTOBUF_TYPES,
 ];

@@ -283,6 +283,9 @@ fn the_ci_of_the_shop_tests_its_services_without_a_broker_and_applies_its_queues
 
     let workflow = fs::read_to_string(project.path().join(".github/workflows/ci.yml"))
         .expect("the example has a workflow");
+    // A runner's own versions are too old for the services.
+    contains_all(&workflow, &["actions/setup-node@", "actions/setup-go@", "actions/setup-python@"]);
+
     let steps = workflow
         .lines()
         .filter_map(|line| line.trim_start_matches([' ', '-']).strip_prefix("run: "));

@@ -8,11 +8,21 @@ jobs:
   shop:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 2
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
+      - uses: actions/setup-go@v7
+        with:
+          go-version-file: backend/go.mod
+          cache-dependency-path: backend/go.sum
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.15"
       - uses: jonas/qwer-q@v0.3.0 # until that release exists, name a commit
-      - uses: actions/checkout@v6 # the client packages
+      - uses: actions/checkout@v7 # the client packages
         with:
           repository: jonas/qwer-q
           ref: v0.3.0
