@@ -1,8 +1,20 @@
-"""The version of this package, and whether generated code fits it."""
+"""The version of this package, and whether Python and the generated code fit it.
+
+An older Python must be able to parse this module and `__init__`, to report the version it lacks.
+"""
+
+import sys
 
 __all__ = ["VERSION", "require_runtime"]
 
-VERSION = "0.3.0"
+# flit reads this literal without importing the package, so pip gets to check `requires-python`.
+__version__ = "0.3.0"
+
+VERSION = __version__
+
+# A copied client has no pyproject.toml that could require a version.
+if sys.version_info < (3, 15):  # noqa: UP036
+    raise ImportError(f"qwerq needs Python 3.15 or later, and this is {sys.version.split()[0]}")
 
 INTERFACE = (0, 3)
 """The interface version for generated code. The first number changes on a breaking change."""
