@@ -18,7 +18,7 @@ use crate::diagnostics::{Diagnostics, code};
 use crate::enum_impls::{self, number_of};
 use crate::lock::Lock;
 use crate::lock::schema::Enum;
-use crate::member::{cfgs, is_qwerq, qwerq_arguments};
+use crate::member::{cfgs, is_qwerq, qwerq_arguments, set_once};
 use crate::renumbering;
 use crate::suggestion::{self, remedy};
 
@@ -150,13 +150,13 @@ fn take_options(item: &mut ItemEnum, errors: &mut Diagnostics) -> VariantOptions
     let mut names = HashMap::new();
     for variant in &mut item.variants {
         let mut is_other = false;
+        let mut name = None;
         for tokens in qwerq_arguments(&variant.attrs, errors) {
             let options = Arguments::read(tokens, (&["name"], &[], &["other"]), errors);
             is_other |= options.has("other");
-            if let Some(name) = options.text("name") {
-                names.insert(variant.ident.clone(), name.value());
-            }
+            set_once(&mut name, options.text("name").cloned(), "name", errors);
         }
+        names.extend(name.map(|name| (variant.ident.clone(), name.value())));
         variant.attrs.retain(|attribute| !is_qwerq(attribute));
         if !is_other {
             continue;

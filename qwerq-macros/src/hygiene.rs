@@ -8,6 +8,8 @@
 
 use proc_macro2::{Delimiter, Group, Span, TokenStream, TokenTree};
 
+use crate::cfg_attr;
+
 /// Returns a member's name with the macro's span, for declaring it in a generated type.
 pub(crate) fn unlinted(member: &syn::Member) -> syn::Member {
     let mut member = member.clone();
@@ -25,7 +27,7 @@ pub(crate) fn expand_type(
     item: TokenStream,
 ) -> TokenStream {
     let needs_allowance = mentions(item.clone(), "deprecated") || allows_warnings(&item);
-    let expanded = expand(arguments, item);
+    let expanded = expand(arguments, cfg_attr::unwrap_members(item));
     if needs_allowance { expanded } else { without_allow_deprecated(expanded) }
 }
 

@@ -16,6 +16,7 @@ mod arguments;
 mod assertion;
 mod binding;
 mod casing;
+mod cfg_attr;
 mod consumer;
 mod contracts;
 mod data_enum;

@@ -10,7 +10,7 @@ use syn::{Attribute, Ident, LitStr, Path, Type};
 
 use crate::arguments::Arguments;
 use crate::casing;
-use crate::diagnostics::{Diagnostics, code};
+use crate::diagnostics::Diagnostics;
 use crate::lock::schema::{Field, Message};
 use crate::prost_attribute::ProstAttribute;
 use crate::serde_default;
@@ -36,8 +36,6 @@ pub(crate) struct Member<'i> {
     pub(crate) skip: Option<Span>,
     /// The expression for the member's `#[serde(default)]`, or for that of its struct.
     pub(crate) default: Option<TokenStream>,
-    /// Whether a `#[cfg_attr]` may add a prost attribute, which only prost's derive sees.
-    pub(crate) has_hidden_prost: bool,
     /// The `#[cfg]` attributes that may remove the member.
     pub(crate) cfgs: Vec<Attribute>,
     is_variant: bool,
@@ -94,13 +92,13 @@ impl<'i> Member<'i> {
             if is_variant { &["string", "unchecked"] } else { &["skip", "string", "unchecked"] };
         for tokens in qwerq_arguments(attributes, errors) {
             let own = Arguments::read(tokens, (&["name", "with"], &["with"], flags), errors);
-            renamed = own.text("name").cloned().or(renamed);
+            set_once(&mut renamed, own.text("name").cloned(), "name", errors);
             unchecked |= own.has("unchecked");
             as_string = own.flag("string").or(as_string);
             skip = own.flag("skip").or(skip);
 
             let quoted = own.text("with").and_then(|path| errors.keep(path.parse()));
-            with = own.path("with").cloned().or(quoted).or(with);
+            set_once(&mut with, own.path("with").cloned().or(quoted), "with", errors);
         }
         if with.is_some() && (unchecked || as_string.is_some()) {
             errors.on(&with, "`with` cannot be combined with `string` or `unchecked`");
@@ -117,9 +115,6 @@ impl<'i> Member<'i> {
             with,
             skip,
             default: serde_default::read(attributes, &ty.to_token_stream()),
-            has_hidden_prost: attributes.iter().any(|own| {
-                own.path().is_ident("cfg_attr") && code(own).replace(' ', "").contains("prost(")
-            }),
             is_variant,
             cfgs: cfgs(attributes),
         }
@@ -274,6 +269,23 @@ pub(crate) fn qwerq_arguments(
     own.filter_map(|own| errors.keep(own.meta.require_list()))
         .map(|list| list.tokens.clone())
         .collect()
+}
+
+/// Stores the value of the argument `key`, and reports it if another attribute has set one.
+pub(crate) fn set_once<T: ToTokens>(
+    slot: &mut Option<T>,
+    value: Option<T>,
+    key: &str,
+    errors: &mut Diagnostics,
+) {
+    let Some(value) = value else { return };
+    if slot.is_some() {
+        errors.on(
+            &value,
+            format!("a member has only one `{key}`, whatever its `cfg_attr` conditions"),
+        );
+    }
+    slot.get_or_insert(value);
 }
 
 /// Returns the `#[cfg]` attributes in a list.

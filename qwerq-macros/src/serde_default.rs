@@ -8,6 +8,8 @@ use quote::quote;
 use syn::punctuated::Punctuated;
 use syn::{Attribute, Expr, ExprLit, ExprPath, Lit, Meta, MetaList, Token};
 
+use crate::cfg_attr::CfgAttr;
+
 /// Returns the expression for the default of `ty`, if the attributes declare one. serde reports a
 /// malformed attribute.
 pub(crate) fn read(attributes: &[Attribute], ty: &TokenStream) -> Option<TokenStream> {
@@ -15,11 +17,10 @@ pub(crate) fn read(attributes: &[Attribute], ty: &TokenStream) -> Option<TokenSt
 }
 
 fn in_attribute(meta: &Meta, ty: &TokenStream) -> Option<TokenStream> {
-    let Meta::List(list) = meta else { return None };
-    if list.path.is_ident("cfg_attr") {
-        // `contract infer` ignores the condition too.
-        return arguments(list).iter().skip(1).find_map(|inner| in_attribute(inner, ty));
+    if let Some(conditional) = CfgAttr::read(meta) {
+        return conditional.attributes.iter().find_map(|inner| in_attribute(inner, ty));
     }
+    let Meta::List(list) = meta else { return None };
     if !list.path.is_ident("serde") {
         return None;
     }

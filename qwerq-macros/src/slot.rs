@@ -149,7 +149,6 @@ impl<'a> Slot<'a> {
         prost.label.is_some_and(|(_, label)| label != field.cardinality)
             || prost.packed.is_some_and(|(_, packed)| packed != field.packed)
             || prost.default.is_some()
-            || self.member.has_hidden_prost
             || has_bytes_default
             || is_enum_map_with_alias
     }

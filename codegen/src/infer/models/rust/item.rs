@@ -185,8 +185,9 @@ impl Attributes {
                 }
             }
             Meta::List(list) if attribute == "cfg_attr" => {
-                let parts = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated);
-                for inner in parts.unwrap_or_default().iter().skip(1) {
+                // An item with a conditional `cfg` exists whenever the condition is false.
+                let inner = list.parse_args_with(conditional_attributes).unwrap_or_default();
+                for inner in inner.iter().filter(|inner| !inner.path().is_ident("cfg")) {
                     self.add(inner);
                 }
             }
@@ -226,6 +227,15 @@ impl Attributes {
         }
         Ok(())
     }
+}
+
+/// Parses the arguments of `cfg_attr`. As in the macros, the condition is ignored, because a contract
+/// is the same in every build.
+fn conditional_attributes(input: ParseStream<'_>) -> syn::Result<Punctuated<Meta, Token![,]>> {
+    while input.parse::<Option<Token![,]>>()?.is_none() {
+        input.parse::<proc_macro2::TokenTree>()?;
+    }
+    Punctuated::parse_terminated(input)
 }
 
 pub(super) fn plain_name(ident: &syn::Ident) -> String {

@@ -2,6 +2,7 @@
 //! `tests/imports` and `tests/backups`.
 
 mod client;
+mod conditional;
 mod enums;
 mod errors;
 mod layouts;
