@@ -292,6 +292,7 @@ fn random_changes_never_give_a_number_another_meaning() {
     for seed in 0..3 {
         let mut rng = Rng::new(seed);
         let project = Project::empty();
+        project.write("Cargo.toml", "[package]\nname = 'jobs'\n");
         let mut ids = vec![0];
         let mut previous = BTreeMap::new();
         let mut used = Vec::new();

@@ -11,7 +11,7 @@ use crate::support::patience::until;
 use crate::support::project::{NOBODY, Project, Watch};
 
 const PROTO: &str = "proto/jobs.proto";
-const RUST: &str = "[[infer]]\nrust = 'src'\nout = 'proto/jobs.proto'\n";
+const RUST: &str = "[[infer]]\nrust = 'src'\nout = 'proto/jobs.proto'\npackage = 'jobs.v1'\n";
 const OUTPUT: &str = "[[output]]\nlang = 'rust'\nout = 'src/queues'\n";
 
 fn job(fields: &str) -> String {
@@ -25,7 +25,9 @@ fn rust_project(config: &str) -> Project {
 }
 
 fn schema_table(file: &str, queue: &str) -> String {
-    format!("[[infer]]\njson_schema = '{file}'\nqueue = '{queue}'\nout = '{PROTO}'\n")
+    format!(
+        "[[infer]]\njson_schema = '{file}'\nqueue = '{queue}'\nout = '{PROTO}'\npackage = 'jobs.v1'\n"
+    )
 }
 
 fn schema(title: &str, key: &str, kind: &str) -> String {
@@ -259,4 +261,16 @@ fn dev_and_watch_report_a_schema_only_once_its_export_has_stopped() {
         set_time(SystemTime::now() - Duration::from_secs(8));
         until_in(log, "not JSON: EOF");
     }
+}
+
+/// `sdk-templates/rust/runtime/tests/own_types/conditional.rs` has the macros' side of this.
+#[test]
+fn attributes_inside_cfg_attr_count_whatever_the_condition() {
+    let project = rust_project(RUST);
+    let fields = "#[cfg_attr(false, qwerq(name = \"id\"))] key: String, \
+        #[cfg_attr(unix, cfg_attr(any(a, b), allow(unused), qwerq(skip)))] cache: Cache, \
+        #[cfg_attr(feature = \"lean\", cfg(test))] note: String";
+    project.write("src/main.rs", &job(fields));
+    project.ok(NOBODY, &[]);
+    contains_all(&project.read(PROTO), &["{\n  string id = 1;\n  string note = 2;\n}"]);
 }

@@ -6,7 +6,8 @@ use crate::support::patience::until;
 use crate::support::project::{NOBODY, Project};
 
 const PROTO: &str = "proto/app.proto";
-const INFER: &str = "from = 'proto'\n[[infer]]\nrust = 'src'\nout = 'proto/app.proto'\n";
+const INFER: &str =
+    "from = 'proto'\n[[infer]]\nrust = 'src'\nout = 'proto/app.proto'\npackage = 'app.v1'\n";
 const MESSAGES: &str = "#[qwerq::message] struct FindTeam { token: String }
     #[qwerq::message] struct Team { id: i32 }\n";
 const EVENT: &str = "#[qwerq::queue(\"events\")] struct Event { id: i32 }";

@@ -17,7 +17,7 @@ pub fn message_name(words: &str) -> String {
 
 /// Converts the ASCII words of `text` to snake case, prefixed with `noun` unless they start with a
 /// letter.
-fn snake_case(text: &str, noun: &str) -> String {
+pub(super) fn snake_case(text: &str, noun: &str) -> String {
     let ascii: String = text
         .chars()
         .take(LENGTH_MAX)

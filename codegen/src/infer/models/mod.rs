@@ -14,6 +14,7 @@ mod merge;
 mod merge_services;
 mod numbers;
 mod outline;
+mod package;
 mod project;
 mod rust;
 mod tables;
@@ -21,8 +22,6 @@ mod text_file;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-
-use heck::ToSnakeCase;
 
 use self::draft::{Draft, DraftQueue, Element, split_name};
 use self::history::History;
@@ -44,7 +43,7 @@ pub struct Destination<'a> {
     /// The path of `qwerq.toml`, which need not exist.
     pub config: &'a Path,
     /// The protobuf package. Defaults to that of the file or of the message names, and otherwise to
-    /// the file's stem with `.v1`.
+    /// the name of the crate or project with `.v1`.
     pub package: Option<&'a str>,
 }
 
@@ -99,7 +98,8 @@ pub struct FileUpdate {
 pub fn from_rust(paths: &[PathBuf], destination: Destination<'_>) -> Result<Plan, Diagnostics> {
     let sources = rust::Sources::read(paths)?;
     let target = Target::read(destination)?;
-    let outline = target.outline(rust::named_message(&sources, &target.project).as_deref())?;
+    let named = rust::named_message(&sources, &target.project);
+    let outline = target.outline(named.as_deref(), sources.only_crate())?;
     let draft = rust::draft(&sources, &outline, &target.project)?;
     target.plan(draft, &outline)
 }
@@ -124,7 +124,7 @@ pub fn from_json_schema(
 
     let declared = queue.and_then(|queue| project.declared_type(queue, "message"));
     let named = message.or(declared.filter(|name| !name.starts_with("google.protobuf.")));
-    let outline = target.outline(named)?;
+    let outline = target.outline(named, None)?;
     let name = match named {
         Some(name) => name.to_owned(),
         None => message_name(json_schema::title(&schema).unwrap_or(&stem(path))),
@@ -179,11 +179,15 @@ impl<'a> Target<'a> {
         self.destination.out.unwrap_or(Path::new("jobs.proto"))
     }
 
-    /// Reads the file, or starts a new one, by default in the package of `message`.
-    fn outline(&self, message: Option<&str>) -> Result<Outline, Diagnostic> {
+    /// Reads the file, or starts a new one, by default in the package of `message`. `home` is the
+    /// folder of the models' crate.
+    fn outline(&self, message: Option<&str>, home: Option<PathBuf>) -> Result<Outline, Diagnostic> {
         let package = self.destination.package;
         if self.file.text.trim().is_empty() {
-            let default = format!("{}.v1", message_name(&stem(self.path())).to_snake_case());
+            let home = home.unwrap_or_else(|| self.destination.config.with_file_name("."));
+            let locked = self.project.locked_package(self.path());
+            let default =
+                locked.unwrap_or_else(|| package::default(&home, self.path(), &self.project));
             let implied = message.map(|name| split_name(name).0).filter(|name| !name.is_empty());
             let package = package.or(implied).unwrap_or(&default);
             return Ok(Outline::read(format!("syntax = \"proto3\";\n\npackage {package};\n")));
@@ -231,7 +235,8 @@ impl<'a> Target<'a> {
                 types.push(service.name);
             }
         }
-        let is_rebuilt = !self.path().exists() && self.project.has_locked(self.path());
+        let is_rebuilt =
+            !self.path().exists() && self.project.locked_package(self.path()).is_some();
         let required = draft.required.iter();
         Ok(Plan {
             required: required

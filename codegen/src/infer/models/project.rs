@@ -40,6 +40,7 @@ pub(super) struct Project {
     downloaded: BTreeSet<String>,
     /// The import path for each type of the other .proto files, by full name.
     other_types: BTreeMap<String, String>,
+    other_packages: BTreeSet<String>,
     /// The services of the other .proto files, by full name.
     pub(super) other_services: BTreeMap<String, ServiceFile>,
     /// The services of the inferred file, by full name.
@@ -90,6 +91,7 @@ impl Project {
                 project.own_services.extend(services(&outline, &import));
                 continue;
             }
+            project.other_packages.insert(outline.package.clone());
             project.other_services.extend(services(&outline, &import));
             for name in outline.types.keys() {
                 project.other_types.insert(qualified(&outline.package, name), import.clone());
@@ -136,11 +138,16 @@ impl Project {
         !self.is_empty() && nearer.any(|folder| folder.join(LOCK).is_file())
     }
 
-    /// Returns whether one of the project's locked contracts was compiled from this file.
-    pub(super) fn has_locked(&self, path: &Path) -> bool {
+    /// Returns the package that this file had, if a locked contract was compiled from it.
+    pub(super) fn locked_package(&self, path: &Path) -> Option<String> {
         let path = real_path(path);
         let mut files = self.locked.iter().flat_map(DescriptorPool::files);
-        files.any(|file| path.ends_with(file.name()))
+        files.find(|file| path.ends_with(file.name())).map(|file| file.package_name().to_owned())
+    }
+
+    /// Returns whether another .proto file has this package.
+    pub(super) fn has_package(&self, package: &str) -> bool {
+        self.other_packages.contains(package)
     }
 
     /// Returns the file that defines a well-known type, or a type of another file of the project.

@@ -27,7 +27,7 @@ pub(super) struct ModelArgs {
     /// and add the queues to qwerq.toml
     #[arg(long, value_name = "FILE", requires = "model", value_parser = parse_out)]
     out: Option<PathBuf>,
-    /// Protobuf package of a new file [default: from its name, such as jobs.v1]
+    /// Protobuf package of a new file [default: the name of the crate or project, with .v1]
     #[arg(long, value_name = "NAME", requires = "model", value_parser = parse_message)]
     package: Option<String>,
     /// Configuration file to add the queues to [default: the nearest qwerq.toml]

@@ -51,6 +51,10 @@ pub(super) fn named_message(sources: &Sources, project: &Project) -> Option<Stri
     let has_foreign =
         sources.items.iter().any(|item| skip_reason(item, sources, project).is_some());
     for item in &sources.items {
+        if let Some(service) = services::declared_name(item, project) {
+            return Some(service.to_owned());
+        }
+
         // A nested type may belong to a queue that is skipped.
         let is_own = match macro_name(item) {
             Some(QUEUE) => skip_reason(item, sources, project).is_none(),

@@ -11,6 +11,7 @@ use super::{Drafter, JOBS, SERVICE, has_other_lock, skip_reason};
 use crate::descriptor::qualified;
 use crate::infer::models::draft::{DraftRpc, DraftService, Element, Label, plain_scalar};
 use crate::infer::models::outline::DeclaredService;
+use crate::infer::models::project::Project;
 use crate::infer::models::project::ServiceTable;
 use crate::infer::names::is_identifier;
 
@@ -356,4 +357,11 @@ fn rpc_name(method: &str) -> Option<String> {
     // `Step2` would have the queue `step2`, so `step_2` keeps its underscore.
     let candidates = [words.concat(), words.join("_")];
     candidates.into_iter().find(|name| is_identifier(name) && name.to_snake_case() == method)
+}
+
+/// Returns the full name that a table declares for a trait's service, unless a file defines it.
+pub(super) fn declared_name<'p>(item: &Item, project: &'p Project) -> Option<&'p str> {
+    let prefix = item.attributes.get(trait_macro(item)?, NAME)?;
+    let mut names = project.service_tables(prefix).into_iter().map(|table| table.service);
+    names.find(|name| !project.other_services.contains_key(*name))
 }

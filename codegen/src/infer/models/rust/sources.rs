@@ -15,6 +15,7 @@ use super::nesting::{DEPTH_MAX, is_too_deep};
 use super::services::trait_macro;
 use crate::diagnostic::Diagnostic;
 use crate::folder::real_path;
+use crate::infer::models::package::toml_name;
 use crate::infer::models::text_file::TextFile;
 
 /// The expressions whose value is `None` or empty, without spaces.
@@ -67,6 +68,14 @@ impl Sources {
             |item: &Item| matches!(item.body, Body::Trait(_)) && trait_macro(item).is_none();
         sources.items.retain(|item| !is_plain_trait(item));
         Ok(sources)
+    }
+
+    /// Returns the folder of the crate, if all sources belong to one.
+    pub(in crate::infer::models) fn only_crate(&self) -> Option<PathBuf> {
+        let mut folders: BTreeSet<_> = self.modules.iter().map(Module::crate_folder).collect();
+        folders
+            .pop_first()
+            .filter(|folder| folders.is_empty() && folder.join("Cargo.toml").is_file())
     }
 
     fn read_file(&mut self, path: &Path) -> Result<(), Diagnostic> {
@@ -276,18 +285,12 @@ fn crate_folder(file: &Path) -> &Path {
 fn module_path(file: &Path) -> String {
     let file = real_path(file);
     let folder = crate_folder(&file);
-    let mut path = package_name(folder).unwrap_or_else(|| "crate".to_owned());
+    let name = toml_name(&folder.join("Cargo.toml"), "package");
+    let mut path = name.map_or_else(|| "crate".to_owned(), |name| name.replace('-', "_"));
     for part in &file.strip_prefix(folder).unwrap_or(&file).with_extension("") {
         if !matches!(part.to_str(), Some("src" | "lib" | "main" | "mod")) {
             path += &format!("::{}", part.to_string_lossy());
         }
     }
     path
-}
-
-fn package_name(folder: &Path) -> Option<String> {
-    let text = TextFile::read(&folder.join("Cargo.toml")).ok()?.text;
-    let manifest = toml::de::DeTable::parse(&text).ok()?;
-    let package = manifest.get_ref().get("package")?.get_ref().as_table()?;
-    Some(package.get("name")?.get_ref().as_str()?.replace('-', "_"))
 }
