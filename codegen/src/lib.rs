@@ -24,7 +24,7 @@ pub mod saved_text;
 pub use compile::service;
 pub use config::file_map;
 pub use folder::buf_gen;
-pub use ir::{file_paths, groups, routers, settings};
+pub use ir::{file_paths, groups, routers, settings, type_set};
 pub use output::members;
 
 use std::collections::BTreeMap;
@@ -184,7 +184,13 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
     for warning in names.0 {
         diagnostics.push(warning);
     }
-    Ok(Output { files, members: clients.names(reserved), warnings: diagnostics, registered })
+
+    let options = match &request.language {
+        Language::TypeScript(options) => lower::typescript::recorded(options),
+        _ => BTreeMap::new(),
+    };
+    let members = clients.names(reserved);
+    Ok(Output { files, members, warnings: diagnostics, registered, options })
 }
 
 /// Prints the files of the contracts as .proto text, with one version of each. Unlike those of

@@ -85,7 +85,7 @@ fn the_golden_tree_is_current() {
     let runtime: Vec<_> =
         output.files.extract_if(.., |file| file.path.starts_with("qwerq")).collect();
     assert!(runtime.iter().all(|file| file.text.starts_with("// Code generated ")
-        && file.text.contains("DO NOT EDIT.\n\n")));
+        && file.text.contains("DO NOT EDIT.\n// SPDX-License-Identifier: Apache-2.0\n\n")));
     if std::env::var_os("QWERQ_BLESS").is_some() {
         output.write(&own.join("out")).expect("the golden folder is writable");
         fs::write(own.join("warnings.txt"), format!("{}\n", output.warnings))

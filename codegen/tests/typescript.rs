@@ -229,7 +229,7 @@ fn compare_wire(file: &str, is_used: FieldFilter, is_wanted: impl Fn(&str) -> bo
     let output = generate(&es::request(&TypeScriptOptions::default(), types))
         .unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
     let [wire] = output.files.as_slice() else { panic!("one file") };
-    let text = with_descriptor(&wire.text, &short);
+    let text = without_comments(&with_descriptor(&wire.text, &short));
     let path = root.join("sdk-templates/typescript/runtime/src").join(file);
     if std::env::var_os("QWERQ_BLESS").is_some() {
         std::fs::write(&path, &text).expect("the runtime's folder is writable");
@@ -250,6 +250,24 @@ fn with_descriptor(text: &str, short: &str) -> String {
         "from \"@bufbuild/protobuf\";\n\nimport { wireFile } from \"./wire_file.js\";\n",
     );
     format!("{before}wireFile(`{short}`){after}")
+}
+
+/// Removes the comments, which only repeat the declarations, and the spacing within each message.
+/// Every project gets a copy of these files.
+fn without_comments(text: &str) -> String {
+    let mut kept = "// Generated from wire.proto by `cargo xtask bless`.\n".to_owned();
+    let mut is_in_type = false;
+    for line in text.lines() {
+        let is_comment = ["//", "/*", "*"].iter().any(|start| line.trim_start().starts_with(start));
+        if is_comment || (is_in_type && line.is_empty()) {
+            continue;
+        }
+        is_in_type = line.ends_with('{') || (is_in_type && line != "};");
+        kept += line;
+        kept.push('\n');
+    }
+    kept.replace("\n\nexport const ", "\nexport const ")
+        .replace("*/\n  messageDesc", "*/ messageDesc")
 }
 
 #[test]
@@ -337,9 +355,9 @@ fn every_file_is_marked_for_linters_and_the_library_also_for_tsc() {
                 .take_while(|line| line.is_empty() || line.starts_with('/'))
                 .collect();
             let markers =
-                ["/* eslint-disable */", "// biome-ignore-all lint: generated", "// @ts-nocheck"];
+                ["/* eslint-disable */", "biome-ignore-all lint: generated", "// @ts-nocheck"];
             let counts =
-                markers.map(|marker| header.iter().filter(|line| **line == marker).count());
+                markers.map(|marker| header.iter().filter(|line| line.contains(marker)).count());
             let is_library = file.path.starts_with("qwerq");
             let expected = [1, 1, usize::from(ts_nocheck || is_library)];
             assert_eq!(counts, expected, "{}", file.path.display());

@@ -21,16 +21,22 @@ mod dev;
 mod import_paths;
 // `[[infer]]`: contracts that follow Rust types and JSON Schemas.
 mod inference;
+// The package of a new inferred file.
+mod inferred_packages;
 // `[[infer]]`: services and routers that follow Rust traits.
 mod inferred_services;
 // `qwer-q init`.
 mod init;
+// What generated files look like to formatters and reviewers, and the options that they keep.
+mod in_repository;
 // Which files `gen` reads: buf workspaces, images, installed packages and bundled types.
 mod inputs;
 // Declared groups in the lock, and their constants in each language.
 mod groups;
 // Common complaints about code generators, with a test for each.
 mod refusals;
+// The copies of the lock that Rust crates keep.
+mod lock_copies;
 // Branches whose locks conflict, with and without a broker.
 mod merges;
 // Stable member names, and files with other line endings.
@@ -49,6 +55,8 @@ mod proto;
 mod router_rollout;
 // The setup action, action.yml, with a mock of the release downloads.
 mod setup_action;
+// Outputs that import each other's types.
+mod shared_types;
 // The inputs that `contract register` accepts.
 mod sources;
 // The fields that generated consumers declare they read.

@@ -202,10 +202,7 @@ fn choose(
             "{} is not the same in {first} and in {second}, and neither is a superset of the other",
             proto.name()
         ))
-        .help(
-            "register both queues from the same .proto source, or leave one of them out of this \
-            output",
-        ),
+        .help(merge::CONFLICT_HELP),
     );
 }
 

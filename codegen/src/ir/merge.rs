@@ -29,6 +29,11 @@ use crate::{
     diagnostic::{Diagnostic, Diagnostics},
 };
 
+/// The remedy for two contracts that define one name differently.
+pub(super) const CONFLICT_HELP: &str = "if they are unrelated, give one of them another `package` in \
+    its .proto file; otherwise register both queues from the same source, or leave one of them out \
+    of this output";
+
 /// A cache of decoded files and sets, which contracts often share.
 #[derive(Default)]
 struct Decoded {
@@ -107,7 +112,7 @@ pub(super) struct Set {
     /// Top-level types by full name.
     types: HashMap<String, TypeAt>,
     /// Their full names by file.
-    by_file: Vec<Vec<String>>,
+    pub(super) by_file: Vec<Vec<String>>,
 }
 
 impl Deref for Source {
@@ -328,7 +333,7 @@ impl Set {
 
     /// The top-level types that `roots` need, themselves included. Well-known types are the
     /// runtime's and stay out.
-    fn reachable(&self, roots: BTreeSet<String>) -> BTreeSet<String> {
+    pub(super) fn reachable(&self, roots: BTreeSet<String>) -> BTreeSet<String> {
         let mut reached = BTreeSet::new();
         let mut open: Vec<String> = roots.into_iter().collect();
         while let Some(name) = open.pop() {
@@ -395,10 +400,7 @@ fn choose(
                         old.place_of(name),
                         new.place_of(name)
                     ))
-                    .help(
-                        "register both queues from the same .proto source, or leave one of them \
-                         out of this output",
-                    ),
+                    .help(CONFLICT_HELP),
                 ),
             }
         }

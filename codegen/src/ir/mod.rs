@@ -21,6 +21,7 @@ mod retention;
 pub mod routers;
 mod rpc;
 pub mod settings;
+pub mod type_set;
 mod union;
 mod unique_names;
 pub(crate) mod whole;
@@ -101,10 +102,7 @@ impl Model {
         let mut contracts: Vec<&ContractSource> = request.contracts.iter().collect();
         contracts.sort_by(|a, b| a.queue.cmp(&b.queue));
         check_queue_names(&contracts, diagnostics);
-        let mut reconciled = reconcile::reconcile(request, diagnostics);
-        if matches!(request.language, Language::Go(_) | Language::Java(_) | Language::Proto(_)) {
-            unique_names::make_names_unique(&mut reconciled, &settings.file_paths);
-        }
+        let reconciled = with_agreed_files(request, settings, diagnostics);
 
         let files = merge::merge(&reconciled, diagnostics);
         if diagnostics.has_errors() {
@@ -132,6 +130,19 @@ impl Model {
         let has_client = !request.contracts.is_empty() || request.types.is_none();
         Some((Model { files, contracts, has_client, settings: settings.clone() }, reconciled))
     }
+}
+
+/// Returns the request with one version of each file, under the name that the output gives it.
+fn with_agreed_files<'r>(
+    request: &'r Request,
+    settings: &Settings,
+    diagnostics: &mut Diagnostics,
+) -> Cow<'r, Request> {
+    let mut reconciled = reconcile::reconcile(request, diagnostics);
+    if matches!(request.language, Language::Go(_) | Language::Java(_) | Language::Proto(_)) {
+        unique_names::make_names_unique(&mut reconciled, &settings.file_paths);
+    }
+    reconciled
 }
 
 fn check_queue_names(sorted: &[&ContractSource], diagnostics: &mut Diagnostics) {

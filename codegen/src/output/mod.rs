@@ -5,6 +5,7 @@
 //! its first line. A file without the marker is never overwritten or deleted.
 
 pub(crate) mod conflict_markers;
+mod formatters;
 pub(crate) mod lock_files;
 pub mod members;
 pub(crate) mod runtime_version;
@@ -53,6 +54,8 @@ pub struct Output {
     pub warnings: crate::diagnostic::Diagnostics,
     /// Go: the protobuf files and types that this output registers at startup.
     pub registered: Registered,
+    /// The options that the manifest records for later runs, by their key in `qwerq.toml`.
+    pub options: BTreeMap<&'static str, &'static str>,
 }
 
 /// Entries in Go's global protobuf registry. A program panics at startup if two of its outputs
@@ -64,6 +67,8 @@ pub struct Registered {
     pub files: BTreeMap<String, String>,
     /// Full names of types.
     pub types: BTreeSet<String>,
+    /// The import path of each .proto file that another package registers.
+    pub imports: BTreeMap<String, String>,
 }
 
 /// The changes made by [`Output::write`]. Paths are relative to the output folder.
@@ -157,6 +162,7 @@ impl Output {
             put(&path, &manifest)?;
         }
         self.write_attributes(folder)?;
+        formatters::configure(self, folder)?;
         Ok(result)
     }
 
@@ -208,7 +214,12 @@ impl Output {
             env!("CARGO_PKG_VERSION")
         );
         let members = self.members.iter().map(|member| members::line(&member.queue, &member.name));
-        head + &members.chain(paths).map(|line| format!("{line}\n")).collect::<String>()
+        let options = self.options.iter().map(|(key, value)| format!("# {key} = {value}"));
+        head + &options
+            .chain(members)
+            .chain(paths)
+            .map(|line| format!("{line}\n"))
+            .collect::<String>()
     }
 
     /// Returns the manifest's files that still exist and have the marker, but are no longer
@@ -240,6 +251,14 @@ pub fn generator_version(folder: &Path) -> Option<String> {
     let (_, rest) = manifest.lines().next()?.split_once(MARK)?;
     let version = rest.split_once(':')?.0.trim();
     (!version.is_empty()).then(|| version.to_owned())
+}
+
+/// Returns the value of one of the [`Output::options`] with which `folder` was last written.
+#[must_use]
+pub fn recorded_option(folder: &Path, key: &str) -> Option<String> {
+    let manifest = read(&folder.join(MANIFEST)).ok()??;
+    let prefix = format!("# {key} = ");
+    manifest.lines().find_map(|line| line.strip_prefix(&prefix)).map(str::to_owned)
 }
 
 /// Returns the version number of each queue's contract, as the header of the code in `folder`

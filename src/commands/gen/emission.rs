@@ -14,6 +14,7 @@ use qwerq_contracts::compatibility::Version;
 use qwerq_proto::router;
 use qwerq_text::quantity::counted;
 
+use super::compiled::Compiled;
 use super::conflicts;
 use super::contracts::Input;
 use super::folder_locks::FolderLocks;
@@ -23,7 +24,7 @@ use super::one_program;
 use super::plan::{Plan, lock_failure};
 use super::stable_paths::StablePaths;
 use super::target::Target;
-use super::{failure, go_managed, invalid_rules, null_checks, warn};
+use super::{failure, go_managed, invalid_rules, lock_copies, null_checks, shared_types, warn};
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
@@ -136,10 +137,17 @@ impl Emission {
             warn(&imports.warnings(&target.out, &generated));
             warn(&go_managed::warnings(plan, target, &generated));
             warn(&null_checks::warnings(target));
-            outputs.push((target.out.clone(), generated));
+            outputs.push(Compiled::new(target, request, settings, generated));
         }
 
+        let imported = shared_types::check(&outputs);
+        if imported.has_errors() {
+            return Err(failure(&imported));
+        }
+        warn(&imported);
         warn(&one_program::clashes(&outputs));
+
+        let outputs = outputs.into_iter().map(|it| (it.target.out.clone(), it.generated)).collect();
         let lock = plan.keeps_lock.then(|| (plan.folder.clone(), lock));
         Ok(Emission { outputs, lock, schema_first: plan.is_schema_first() })
     }
@@ -233,6 +241,11 @@ impl Emission {
             }
             _ => "run the same command without --check, and commit the result",
         }))
+    }
+
+    /// Fails if a Rust crate has a stale copy of the lock.
+    pub(super) fn check_lock_copies(&self) -> Result<(), Failure> {
+        self.lock.as_ref().map_or(Ok(()), |(folder, lock)| lock_copies::check(folder, lock))
     }
 
     /// Prints which files would be written and removed, with a diff for each existing file.

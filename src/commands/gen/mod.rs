@@ -4,10 +4,11 @@
 //! files from their models, `plan` reads flags or qwerq.toml, `contracts` loads contracts from a
 //! broker, directory or lock file, and `emission` writes, compares or previews the output.
 //! `recovery` repairs the lock after a merge, and `conflicts` skips contracts that contradict
-//! others. `one_program` warns about conflicting outputs, and `unnamed` about unlisted generated
-//! code. `verify` and `proto_tree` are separate commands. `repository` loads the same contracts for
-//! `apply`.
+//! others. `one_program` and `shared_types` compare the outputs with each other. `unnamed` finds
+//! unlisted generated code, and `lock_copies` stale copies of the lock. `verify` and `proto_tree` are
+//! separate commands. `repository` loads the same contracts for `apply`.
 
+mod compiled;
 mod conflicts;
 mod contracts;
 mod emission;
@@ -20,6 +21,7 @@ mod go_managed;
 pub(crate) mod go_module;
 pub(crate) mod inference;
 mod invalid_rules;
+mod lock_copies;
 mod null_checks;
 pub(crate) mod offline;
 mod one_program;
@@ -31,6 +33,7 @@ mod recovery;
 pub(crate) mod removed_rpcs;
 pub(crate) mod repository;
 pub(crate) mod routers;
+mod shared_types;
 mod skipped_version;
 mod stable_paths;
 mod suffix;
@@ -118,9 +121,16 @@ struct RunArgs {
     #[arg(long, value_enum, value_name = "SUFFIX")]
     import_suffix: Option<Suffix>,
     /// TypeScript: write enums as constant objects, so that Node runs the files without a compiler;
-    /// with --import-suffix ts
-    #[arg(long)]
-    erasable_syntax: bool,
+    /// with --import-suffix ts [default: as in the existing output; else false]
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true
+    )]
+    erasable_syntax: Option<bool>,
     /// TypeScript: mark the generated files with @ts-nocheck
     #[arg(long, requires = "lang")]
     ts_nocheck: bool,
@@ -238,11 +248,18 @@ fn generate(args: &RunArgs) -> Result<(), Failure> {
             if plan.keeps_lock {
                 unnamed::warn(&plan);
             }
-            emission.check()
+            emission.check()?;
+            emission.check_lock_copies()
         }
         (false, true) => emission.preview(),
         (false, false) if args.locked => emission.write_locked(&mut locks),
-        (false, false) => emission.write(&mut locks, Output::stdout()),
+        (false, false) => {
+            emission.write(&mut locks, Output::stdout())?;
+            if let Err(failure) = emission.check_lock_copies() {
+                output::note_lines(failure.report().replacen("error", "warning", 1));
+            }
+            Ok(())
+        }
     }
 }
 

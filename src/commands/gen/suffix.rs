@@ -5,15 +5,25 @@
 
 use std::path::Path;
 
+use clap::ValueEnum;
 use qwerq_codegen::contract::ImportSuffix;
+use qwerq_codegen::output::recorded_option;
 
+use super::target::Suffix;
 use super::tsconfig::Tsconfig;
 use crate::input::text;
 
 /// The suffix for an output in that folder. An existing output keeps its suffix, because a build
 /// may depend on it.
 pub(super) fn default_for(out: &Path) -> ImportSuffix {
-    suffix_in_existing_output(out).unwrap_or_else(|| suffix_for_project(out))
+    suffix_in_existing_output(out)
+        .or_else(|| suffix_in_manifest(out))
+        .unwrap_or_else(|| suffix_for_project(out))
+}
+
+/// An output with only message types has no `index.ts`.
+fn suffix_in_manifest(out: &Path) -> Option<ImportSuffix> {
+    Suffix::from_str(&recorded_option(out, "import_suffix")?, false).ok().map(ImportSuffix::from)
 }
 
 /// Reads the suffix from the import of `queues.ts` in `index.ts`. A formatter may have changed the

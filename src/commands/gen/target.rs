@@ -9,6 +9,7 @@ use qwerq_codegen::config::{Addition, Config, GoPackages, LanguageName, OutputTa
 use qwerq_codegen::contract::{
     GoOptions, ImportSuffix, Language, ProtoOptions, Runtime, TypeScriptOptions,
 };
+use qwerq_codegen::output::recorded_option;
 use qwerq_codegen::settings::Settings;
 
 use super::go_module::GoModule;
@@ -123,7 +124,9 @@ impl Target {
                 import_suffix: args
                     .import_suffix
                     .map_or_else(|| suffix::default_for(out), ImportSuffix::from),
-                erasable_syntax: args.erasable_syntax,
+                erasable_syntax: args.erasable_syntax.unwrap_or_else(|| {
+                    recorded_option(out, "erasable_syntax").is_some_and(|value| value == "true")
+                }),
                 files: BTreeMap::new(),
                 runtime: runtime.unwrap_or_default(),
             }),

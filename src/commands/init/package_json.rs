@@ -14,6 +14,9 @@ const UNDISCOVERED: &str = "check";
 /// The settings with which Jest and Vitest look for tests in other places.
 const DISCOVERY_KEYS: [&str; 5] = ["include", "projects", "roots", "testMatch", "testRegex"];
 
+/// Parts of the arguments with which something other than Node translates TypeScript.
+const LOADERS: [&str; 6] = ["--loader", "jiti", "node_modules", "register", "ts-node", "tsx"];
+
 /// How many levels of folders to search for an existing test.
 const DEPTH_MAX: usize = 4;
 
@@ -57,6 +60,15 @@ impl PackageJson {
         self.own["type"] == "module"
     }
 
+    /// Returns whether a script has Node run a TypeScript file without a loader.
+    pub(super) fn runs_with_node(&self) -> bool {
+        let scripts = self.own["scripts"].as_object().into_iter().flat_map(|all| all.values());
+        scripts
+            .filter_map(Value::as_str)
+            .flat_map(|it| it.split(['&', '|', ';']))
+            .any(is_direct_run)
+    }
+
     /// Returns the runner for a test in the folder `src`, and the infix of its file name, such as
     /// `spec`. The project's runner is chosen only if it will find and load that file.
     pub(super) fn test_runner(&self, src: &str) -> (Runner, &'static str) {
@@ -88,6 +100,17 @@ impl PackageJson {
         let text: String = names.iter().flat_map(|name| text::file(&self.dir.join(name))).collect();
         text.lines().filter(|line| !line.trim_start().starts_with("//")).collect()
     }
+}
+
+/// Returns whether a shell command is like `node --watch src/main.ts`.
+fn is_direct_run(command: &str) -> bool {
+    let words = command.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
+    let arguments: Vec<&str> = words.skip_while(|word| *word != "node").collect();
+    let is_loader = |word: &&str| LOADERS.iter().any(|loader| word.contains(loader));
+    let is_program =
+        |word: &&&str| [".js", ".mjs", ".cjs", ".ts", ".mts"].iter().any(|it| word.ends_with(it));
+    let program = arguments.iter().find(is_program);
+    program.is_some_and(|it| it.ends_with("ts")) && !arguments.iter().any(is_loader)
 }
 
 /// Returns the infix of a test that is beside the sources in `folder`.

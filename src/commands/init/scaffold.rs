@@ -115,7 +115,7 @@ impl Scaffold {
         let folder = dir.file_name().unwrap_or_default().to_string_lossy();
         template.values.push(("client", client_name(&folder)));
 
-        let schema = config::json_schema();
+        let schema = compact_schema();
         let mut files = [template.manifests.as_slice(), &template.programs].concat();
         files.extend([
             ("{{proto}}/shop/v1/order.proto", include_str!("templates/order.proto.tmpl")),
@@ -157,6 +157,13 @@ impl Template {
                 text.replace(&["{{", name, "}}"].concat(), value)
             })
     }
+}
+
+/// Returns the JSON Schema of qwerq.toml on one line, because only editors read it.
+fn compact_schema() -> String {
+    let schema: serde_json::Value =
+        serde_json::from_str(&config::json_schema()).expect("the schema is JSON");
+    format!("{schema}\n")
 }
 
 /// Derives a name for an owner or a package from the absolute path of the project's directory.

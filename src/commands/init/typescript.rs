@@ -20,6 +20,9 @@ const CLIENT_YEAR: u32 = 2022;
 /// The first edition with iterators. The compiler cannot translate the client to an older one.
 const ITERATORS_YEAR: u32 = 2015;
 
+/// The key that makes the output declare enums as constant objects.
+const ERASABLE_SYNTAX: &str = "erasable_syntax = true";
+
 pub(super) fn template(dir: &Path, is_new: bool, package: Option<&Source>) -> Template {
     let [worker, testing] = ["worker", "testing"].map(|module| match package {
         Some(_) => format!("qwerq/{module}"),
@@ -61,7 +64,6 @@ pub(super) fn template(dir: &Path, is_new: bool, package: Option<&Source>) -> Te
         ("add", add.as_str()),
         ("exec", manager.exec()),
         ("src", "src"),
-        ("suffix", ".js"),
         ("cents", "990n"),
         ("nocheck", ""),
         ("node_types", ""),
@@ -79,6 +81,7 @@ fn start_project(template: &mut Template) {
         ("tsconfig.json", template!("typescript/tsconfig.json")),
         (".gitignore", "/build/\n/node_modules/\n"),
     ];
+    import_sources(template);
     template.install = owned(&["npm install"]);
     template.run = ["npm test", "npm run publisher", "npm run worker"];
 }
@@ -95,7 +98,6 @@ fn join_project(template: &mut Template, dir: &Path, manager: &NodeManager) {
     fit_imports(template, config.as_ref(), &package);
     fit_test(template, config.as_ref(), &package, &src);
     template.values.push(("src", src));
-    template.edits.extend(prettier_ignore(dir, &package));
 
     if package.version("@bufbuild/protobuf").and_then(major) == Some(1) {
         template.edits.push(Edit::new(
@@ -105,9 +107,11 @@ fn join_project(template: &mut Template, dir: &Path, manager: &NodeManager) {
         ));
     }
     template.install.push("{{add}} @bufbuild/protobuf@2".to_owned());
-    let mut tools = vec!["tsx", "@types/node"];
+    // tsx runs the programs whatever the project's module settings are.
+    let needs_tsx = !package.runs_with_node() || !package.is_module();
+    let mut tools = if needs_tsx { vec!["tsx", "@types/node"] } else { vec!["@types/node"] };
     tools.retain(|tool| !package.has(tool));
-    if !package.has("tsx") && manager.must_approve_esbuild() {
+    if tools.contains(&"tsx") && manager.must_approve_esbuild() {
         tools.push("--allow-build=esbuild");
         if manager.major.is_none() {
             template
@@ -119,9 +123,10 @@ fn join_project(template: &mut Template, dir: &Path, manager: &NodeManager) {
         template.install.push(["{{add}} -D", &tools.join(" ")].join(" "));
     }
 
-    // tsx runs the programs whatever the project's module settings are.
-    template.run[1] = "{{exec}} tsx {{src}}/{{prefix}}publisher.ts";
-    template.run[2] = "{{exec}} tsx {{src}}/{{prefix}}worker.ts";
+    let runner = if needs_tsx { "{{exec}} tsx" } else { "node" };
+    template.values.push(("runner", runner.to_owned()));
+    template.run[1] = "{{runner}} {{src}}/{{prefix}}publisher.ts";
+    template.run[2] = "{{runner}} {{src}}/{{prefix}}worker.ts";
 }
 
 /// Returns the folder of the project's sources. A file outside it would break `rootDir`, or move
@@ -176,23 +181,6 @@ fn unknown_settings(config: &Tsconfig, src: &Path) -> Option<Edit> {
     Some(Edit::note(format!("{problem} {advice}")))
 }
 
-/// Returns the lines that exclude the generated files, if the project uses Prettier.
-fn prettier_ignore(dir: &Path, package: &PackageJson) -> Option<Edit> {
-    const FILE: &str = ".prettierignore";
-    let root = match dir.ancestors().find(|folder| folder.join(FILE).is_file()) {
-        Some(root) => root,
-        None if package.has("prettier") || dir.join(".prettierrc").is_file() => dir,
-        None => return None,
-    };
-
-    let file = paths::shown(&root.join(FILE));
-    let output = dir.strip_prefix(root).ok()?.join("{{out}}/");
-    Some(Edit::new(
-        format!("Prettier must not reformat the generated files. Add this to {file}:"),
-        &[&output.to_string_lossy(), "qwerq.schema.json"],
-    ))
-}
-
 fn fit_compiler(template: &mut Template, config: &Tsconfig, package: &PackageJson) {
     let file = paths::shown(&config.path);
     let has_old_library = config.library_year() < CLIENT_YEAR;
@@ -208,9 +196,6 @@ fn fit_compiler(template: &mut Template, config: &Tsconfig, package: &PackageJso
         template
             .output_keys
             .push("ts_nocheck = true # tsconfig.json would reject the client's own code");
-    }
-    if config.enables("erasableSyntaxOnly") {
-        template.output_keys.push("erasable_syntax = true");
     }
     if !config.includes_types("node") {
         template.values.push(("node_types", "/// <reference types=\"node\" />\n".to_owned()));
@@ -250,17 +235,38 @@ fn fit_imports(template: &mut Template, config: Option<&Tsconfig>, package: &Pac
     let resolves_as_node = config.is_some_and(Tsconfig::resolves_as_node);
     let strips_types = enables("rewriteRelativeImportExtensions")
         || (resolves_as_node && enables("allowImportingTsExtensions"));
-    let needs_suffix = package.is_module() && (resolves_as_node || !package.has("next"));
+    if strips_types || package.runs_with_node() {
+        import_sources(template);
+        if let Some(config) = config.filter(|it| !strips_types && !it.is_partial())
+            && !enables("allowImportingTsExtensions")
+        {
+            let file = paths::shown(&config.path);
+            template.edits.push(Edit::new(
+                format!("Node runs only sources whose imports end in `.ts`. Set this in {file}:"),
+                &[r#""rewriteRelativeImportExtensions": true"#],
+            ));
+        }
+        return;
+    }
 
-    let (suffix, key) = if strips_types {
-        (".ts", r#"import_suffix = "ts""#)
-    } else if !needs_suffix && (package.has("next") || package.has("jest")) {
+    let needs_suffix = package.is_module() && (resolves_as_node || !package.has("next"));
+    let (suffix, key) = if !needs_suffix && (package.has("next") || package.has("jest")) {
         ("", r#"import_suffix = "none""#)
     } else {
         (".js", r#"import_suffix = "js""#)
     };
     template.output_keys.push(key);
     template.values.push(("suffix", suffix.to_owned()));
+    if enables("erasableSyntaxOnly") {
+        template.output_keys.push(ERASABLE_SYNTAX);
+    }
+}
+
+/// Lets Node run the files without a compiler. It neither resolves `.js` to a `.ts` file, nor
+/// translates an enum.
+fn import_sources(template: &mut Template) {
+    template.output_keys.extend([r#"import_suffix = "ts""#, ERASABLE_SYNTAX]);
+    template.values.push(("suffix", ".ts".to_owned()));
 }
 
 fn fit_test(template: &mut Template, config: Option<&Tsconfig>, package: &PackageJson, src: &str) {
@@ -269,7 +275,7 @@ fn fit_test(template: &mut Template, config: Option<&Tsconfig>, package: &Packag
 
     let (environment, import) = match runner {
         Runner::Node => {
-            template.run[0] = "{{exec}} tsx --test {{src}}/{{prefix}}billing.{{test}}.ts";
+            template.run[0] = "{{runner}} --test {{src}}/{{prefix}}billing.{{test}}.ts";
             return;
         }
         Runner::Vitest => {

@@ -67,6 +67,70 @@ fn the_printed_commands_deliver_an_order_in_typescript() {
 }
 
 #[test]
+fn node_runs_the_typescript_sources_with_an_enum_and_temporal_values() {
+    if !tool::are_installed(&["npm"]) {
+        return;
+    }
+    let project = Project::empty();
+    let terminal = Terminal::new(&project, ".");
+    let printed = terminal.init(&["--lang", "typescript"]);
+
+    let imports =
+        "import 'google/protobuf/duration.proto';\nimport 'google/protobuf/timestamp.proto';";
+    let fields = "optional Channel channel = 4; optional google.protobuf.Timestamp at = 5; \
+        repeated google.protobuf.Duration waits = 6;";
+    let types = format!("{imports}\nenum Channel {{ WEB = 0; }}\nmessage Order {{ {fields}");
+    project.edit("proto/shop/v1/order.proto", "message Order {", &types);
+    let values = "at: Temporal.Now.instant(), waits: [Temporal.Duration.from(\"PT1S\")], id:";
+    project.edit("src/publisher.ts", "id:", values);
+    project.run_in(".", 0, &["gen"]);
+
+    let direct = printed
+        .replace("npm test", "node --test && npm test")
+        .replace("npm run publisher", "node src/publisher.ts")
+        .replace("npm run worker", "node --watch src/worker.ts");
+    terminal.deliver(&direct);
+}
+
+#[test]
+fn the_first_commit_of_a_typescript_project_has_fewer_than_20_000_lines() {
+    if !tool::are_installed(&["npm"]) {
+        return;
+    }
+    let project = Project::empty();
+    let terminal = Terminal::new(&project, ".");
+    terminal.init(&["--lang", "typescript"]);
+    terminal.run("npm install --package-lock-only");
+
+    let mut lines = 0;
+    for (_, bytes) in project.files() {
+        lines += String::from_utf8_lossy(&bytes).lines().count();
+    }
+    assert!(lines < 20_000, "{lines}");
+}
+
+#[test]
+fn prettier_and_oxfmt_format_the_project_and_skip_the_output() {
+    if !tool::are_installed(&["npm"]) {
+        return;
+    }
+    let project = Project::empty();
+    let terminal = Terminal::new(&project, ".");
+    terminal.init(&["--lang", "typescript"]);
+    terminal.run("npm install oxfmt@0.86.0 prettier@3.10.3");
+
+    for (config, command) in
+        [(".oxfmtrc.json", "npx oxfmt"), (".prettierrc", "npx prettier --write .")]
+    {
+        project.write(config, r#"{ "semi": false }"#);
+        project.write("src/own.ts", "export const  a=1;\n");
+        terminal.run(command);
+        assert_eq!(project.read("src/own.ts"), "export const a = 1\n", "{command}");
+        project.run_in(".", 0, &["gen", "--check"]);
+    }
+}
+
+#[test]
 fn the_printed_commands_deliver_an_order_in_python() {
     if tool::are_installed(&["python3"]) {
         deliver_in_new_folder("python");

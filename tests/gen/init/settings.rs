@@ -94,6 +94,31 @@ fn a_runner_that_cannot_load_the_sample_test_does_not_find_it() {
 }
 
 #[test]
+fn a_project_that_node_runs_directly_gets_ts_imports_and_no_enums() {
+    const REWRITES: &str = r#""rewriteRelativeImportExtensions": true"#;
+    let rewriting = format!(r#"{{ "compilerOptions": {{ {REWRITES} }} }}"#);
+    for (script, tsconfig, is_direct, runner) in [
+        ("node --watch src/main.ts", None, true, "  node"),
+        ("tsc && PORT=1 node --test 'src/*.test.ts'", Some(MODERN), true, "  node"),
+        ("tsc", Some(&*rewriting), true, "  npx tsx"),
+        ("node --import tsx src/main.ts", Some(MODERN), false, "  npx tsx"),
+        ("node build.js src/main.ts", None, false, "  npx tsx"),
+    ] {
+        let package = format!(r#"{{ "type": "module", "scripts": {{ "start": "{script}" }} }}"#);
+        let mut files = vec![("package.json", &*package)];
+        files.extend(tsconfig.map(|text| ("tsconfig.json", text)));
+        let (project, printed) = init(&files, &[]);
+
+        let config = project.read("qwerq.toml");
+        let keys = ["import_suffix = \"ts\"", "erasable_syntax = true"];
+        assert_eq!(keys.map(|key| config.contains(key)), [is_direct; 2], "{script}");
+        contains_all(&printed, &[&format!("{runner} src/worker.ts")]);
+        let needs_edit = is_direct && tsconfig == Some(MODERN);
+        assert_eq!(lines_to_add(&printed).contains(REWRITES), needs_edit, "{script}");
+    }
+}
+
+#[test]
 fn a_setting_that_init_cannot_choose_is_printed() {
     for (name, text, line) in [
         ("tsconfig.json", r#"{ "compilerOptions": { "target": "ES5" } }"#, r#""target": "es2022""#),
@@ -102,7 +127,6 @@ fn a_setting_that_init_cannot_choose_is_printed() {
         ("pyproject.toml", "[project]\nrequires-python = \">= 3.9\"\n", ">=3.15"),
         ("pyproject.toml", "[project]\nrequires-python = \">=3.14.2, <4\"\n", ">=3.15"),
         ("requirements.txt", "django\r\n", "protobuf>="),
-        ("package.json", r#"{ "devDependencies": { "prettier": "3" } }"#, "src/queues/\n"),
     ] {
         let (project, printed) = init(&[(name, text)], &[]);
         contains_all(&lines_to_add(&printed), &[line]);

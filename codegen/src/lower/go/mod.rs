@@ -35,6 +35,7 @@ pub(super) use package::BUILD_SUFFIXES;
 
 use std::{collections::BTreeSet, path::PathBuf};
 
+use qwerq_sdk_templates::LICENSE_TAG;
 use qwerq_sdk_templates::go::{MessagesFile, OTEL, RUNTIME, RUNTIME_MODULE};
 
 use crate::{
@@ -118,6 +119,12 @@ pub(crate) fn lower(
         emitted.push(OutputFile { path, text });
     }
 
+    for (file, package) in files.iter().zip(&packages) {
+        if !package.is_emitted() && !file.built_in {
+            registered.imports.insert(file.proto.name().to_owned(), package.import_path.clone());
+        }
+    }
+
     if schema.settings.go_aliases {
         emitted.extend(aliases::files(&files, &packages, &index, options));
     }
@@ -156,7 +163,7 @@ fn runtime(options: &GoOptions) -> Vec<OutputFile> {
     let file = |(name, text): &(&str, &str)| OutputFile {
         path: PathBuf::from(package::RUNTIME).join(name),
         text: format!(
-            "// Code generated with the clients, {MARK}; DO NOT EDIT.\n\n{}",
+            "// Code generated with the clients, {MARK}; DO NOT EDIT.\n// {LICENSE_TAG}\n\n{}",
             text.replace(RUNTIME_MODULE, &import_path)
         ),
     };

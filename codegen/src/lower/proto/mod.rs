@@ -10,6 +10,7 @@ mod subset;
 pub(super) mod tree;
 
 use qwerq_contracts::rpc::SHARED_PATH;
+use qwerq_sdk_templates::LICENSE_TAG;
 
 use crate::{
     contract::{ProtoOptions, Request},
@@ -101,7 +102,9 @@ pub(super) fn with_services(
     files.append(&mut own);
     files.sort_by(|a, b| a.path.cmp(&b.path));
     for file in &mut files {
-        file.text.insert_str(0, &format!("// {MARK}. Edits are lost.\n\n"));
+        let is_copy = file.path.as_os_str() == SHARED_PATH;
+        let license = if is_copy { format!("// {LICENSE_TAG}\n") } else { String::new() };
+        file.text.insert_str(0, &format!("// {MARK}. Edits are lost.\n{license}\n"));
     }
     let java_package = options.java_package.to_owned();
     (!diagnostics.has_errors()).then_some(Lowered { files, tree, java_package })

@@ -13,9 +13,15 @@ const MARKERS: [&str; 5] = [
 const SKIP_COVERAGE: &str = "/* istanbul ignore file */ /* v8 ignore start */";
 
 /// Marks a file of the client library. It is also kept out of a project's test coverage, and out of
-/// its type check, where it would add seconds to every run.
+/// its type check, where it would add seconds to every run. The library has over a hundred files, so
+/// their markers share a line.
 pub(super) fn add_to_library(text: &str) -> String {
-    add(&text.replacen('\n', &format!("\n{SKIP_COVERAGE}\n"), 1), true)
+    let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
+    let markers = MARKERS.map(|marker| match marker.strip_prefix("// ") {
+        Some(directive) => format!("/* {directive} */"),
+        None => marker.to_owned(),
+    });
+    format!("{first}\n{SKIP_COVERAGE} {}\n// @ts-nocheck\n{rest}", markers.join(" "))
 }
 
 /// Inserts the missing markers after the first line, which identifies the file as generated.

@@ -19,6 +19,7 @@ mod reach;
 mod rename;
 mod strict;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use qwerq_sdk_templates::typescript;
@@ -121,6 +122,17 @@ pub(crate) fn lower(
     }
     files.sort_by(|a, b| a.path.cmp(&b.path));
     files
+}
+
+/// Returns the options that a later run keeps unless it is told otherwise.
+pub(crate) fn recorded(options: &TypeScriptOptions) -> BTreeMap<&'static str, &'static str> {
+    let suffix = match options.import_suffix {
+        ImportSuffix::Js => "js",
+        ImportSuffix::Ts => "ts",
+        ImportSuffix::None => "none",
+    };
+    let erasable = if options.erasable_syntax { "true" } else { "false" };
+    BTreeMap::from([("erasable_syntax", erasable), ("import_suffix", suffix)])
 }
 
 /// The runtime imports its own files with `.js`; the project may want another suffix.

@@ -5,9 +5,10 @@ import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/prot
 import type { Arrival } from "./delivery_decoder.js";
 import { DeadLetter } from "./dead_letters.js";
 import { StoredMessage, raw } from "./delivery.js";
-import { type Fields, checkFieldNames } from "./encode.js";
+import { type Fields, checkFieldNames, millis } from "./encode.js";
 import type { Log } from "./log.js";
 import * as Opcode from "./opcode.js";
+import { type TemporalDuration, isDuration } from "./time.js";
 import { type StartAt, wireStartAt } from "./subscription.js";
 import {
   CommitOffsetSchema,
@@ -52,6 +53,17 @@ export type DeadLetterChoice = MessageInitShape<typeof DeadLettersDescriptor>;
 /** A queue's options; what is absent is the broker's default, or stays. */
 export type QueueOptionsInit = MessageInitShape<typeof QueueOptionsSchema>;
 
+type QueueOptions = MessageShape<typeof QueueOptionsSchema>;
+
+/** A queue's options, whose durations may be a `Temporal.Duration`. */
+type QueueOptionsInput = QueueOptionsInit | { [K in keyof QueueOptions]?: QueueOptions[K] | (K extends `${string}Ms` ? TemporalDuration : never) };
+
+function wireOptions(options: QueueOptionsInput): QueueOptionsInit {
+  const durations = Object.entries(options).filter(([name, value]) => name.endsWith("Ms") && isDuration(value));
+  const converted = durations.map(([name, value]) => [name, millis(name, value as TemporalDuration)]);
+  return { ...options, ...Object.fromEntries(converted) } as QueueOptionsInit;
+}
+
 type Ask = <I extends DescMessage, O extends DescMessage>(
   opcode: number,
   schema: I,
@@ -76,13 +88,13 @@ export class Admin {
   }
 
   /** Creates a queue. One that exists with the same options is not an error. */
-  createQueue(name: string, options: QueueOptionsInit = {}): Promise<QueueInfo> {
-    return this.#ask(Opcode.QueueCreate, QueueCreateSchema, { name, options }, Opcode.QueueInfoResponse, QueueInfoSchema, true);
+  async createQueue(name: string, options: QueueOptionsInput = {}): Promise<QueueInfo> {
+    return this.#ask(Opcode.QueueCreate, QueueCreateSchema, { name, options: wireOptions(options) }, Opcode.QueueInfoResponse, QueueInfoSchema, true);
   }
 
   /** Changes options. A change that would delete or strand stored data fails with `harmful-change`, unless `force` is set. */
-  updateQueue(name: string, options: QueueOptionsInit, force = false): Promise<QueueInfo> {
-    const update = { name, options, refusesHarm: !force };
+  async updateQueue(name: string, options: QueueOptionsInput, force = false): Promise<QueueInfo> {
+    const update = { name, options: wireOptions(options), refusesHarm: !force };
     return this.#ask(Opcode.QueueUpdate, QueueUpdateSchema, update, Opcode.QueueInfoResponse, QueueInfoSchema, true);
   }
 

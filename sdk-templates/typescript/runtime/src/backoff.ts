@@ -1,5 +1,7 @@
 // How long to wait before connecting again: exponential with full jitter, so that many clients do not come back at once.
 
+import { type Millis, toMillis } from "./time.js";
+
 /** A connection that lasted so long was a good one; the waits start small again after it. */
 const GOOD_CONNECTION_MS = 5_000;
 
@@ -19,9 +21,9 @@ const OUTAGE_PAUSE_MS = 1_000;
 /** What a client does when its connection is lost. Without any of these options, it tries at least once a second while the broker is down. */
 export interface ReconnectOptions {
   /** The first wait is between 0 and this. Default: 100 ms. */
-  firstMs?: number;
+  firstMs?: Millis;
   /** Later waits are between 0 and at most this. Default: 10 s. */
-  maxMs?: number;
+  maxMs?: Millis;
   /** Consecutive attempts before the client closes; 0: a lost connection closes it. Default: no limit. */
   attempts?: number;
 }
@@ -41,8 +43,8 @@ export class Backoff {
 
   constructor(options: ReconnectOptions = {}) {
     this.isDefault = (options.firstMs ?? options.maxMs ?? options.attempts) === undefined;
-    this.#firstMs = options.firstMs ?? 100;
-    this.#maxMs = options.maxMs ?? 10_000;
+    this.#firstMs = toMillis("firstMs", options.firstMs ?? 100);
+    this.#maxMs = toMillis("maxMs", options.maxMs ?? 10_000);
     this.#attempts = options.attempts ?? Infinity;
   }
 

@@ -5,6 +5,7 @@ import type { Delivery } from "./delivery.js";
 import { backupTimer } from "./real_timers.js";
 import type { Gate } from "./shared_limit.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
+import type { Millis } from "./time.js";
 import { afterRound } from "./turns.js";
 
 /** An earlier last attempt stays in its batch, or a `max_deliveries` of 1 would end all batching. */
@@ -18,7 +19,7 @@ export interface BatchLimits {
   /** Messages of a batch at most. Default: 100. */
   messages?: number;
   /** How long its first message waits for others, unless the backlog waits for the batch. Default: 1 s. */
-  waitMs?: number;
+  waitMs?: Millis;
   /**
    * Whether a batch may have several messages of an ordering key, in order. If one of them fails, the later ones are redelivered after it and use
    * up no attempt. Default: false, one message of each key.
@@ -26,7 +27,7 @@ export interface BatchLimits {
   keyRuns?: boolean;
 }
 
-type Limits = Required<BatchLimits> & { readonly concurrency: number };
+type Limits = Required<BatchLimits> & { readonly waitMs: number; readonly concurrency: number };
 
 /** What a message's frames say about its batch. */
 interface Hints {

@@ -18,6 +18,7 @@ import type { Cancellation } from "./handlers.js";
 import type { Say } from "./lease.js";
 import type { Warner } from "./log.js";
 import { parseId } from "./message_id.js";
+import { checkNodeVersion } from "./node_version.js";
 import * as Opcode from "./opcode.js";
 import { Outbox, watched } from "./outbox.js";
 import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
@@ -35,6 +36,7 @@ import { closeOnSignals } from "./signals.js";
 import { type Limit, type Status, type StatusOptions, type TypedStatusOptions, finished, statusOf } from "./status.js";
 import { logDelivery } from "./stream_position.js";
 import { type ConsumeOptions, type StartAt, Subscription, wireStartAt } from "./subscription.js";
+import { type Millis, toMillis } from "./time.js";
 import { type Dial, dial } from "./transport.js";
 import { Window } from "./publish_window.js";
 import { fromWireBytes } from "./wire_codec.js";
@@ -76,9 +78,9 @@ export interface ConnectOptions {
    */
   worker?: boolean;
   /** How long the first connection waits while no broker answers. Default: not at all; 30 s for a worker. */
-  waitMs?: number;
+  waitMs?: Millis;
   /** How long `close`, and `stop` of a worker, wait for handlers and loops to finish what they have begun. Default: 25 s. */
-  graceMs?: number;
+  graceMs?: Millis;
   /** The name that the broker shows for this client. Default: `OTEL_SERVICE_NAME`, or the name in package.json, or that of the program's file. */
   clientName?: string;
   /** The version that the broker shows for this client. Default: the version in package.json. */
@@ -88,11 +90,11 @@ export interface ConnectOptions {
   /** Payload bytes that may be published and not yet acknowledged. Default: 16 MiB. */
   publishWindowBytes?: number;
   /** How often this side says something at least. Default, and at most: what the broker says (10 s). */
-  heartbeatMs?: number;
+  heartbeatMs?: Millis;
   /** How long one attempt to connect may take. Default: 5 s. */
-  connectTimeoutMs?: number;
+  connectTimeoutMs?: Millis;
   /** How long a lease is renewed at most, from its delivery. Default: 12 h. */
-  maxLeaseMs?: number;
+  maxLeaseMs?: Millis;
   /** What to do when the connection is lost. Default: try for ever, at least once a second while the broker is down. */
   reconnect?: ReconnectOptions;
   /** Done around each publish and each call of a worker's handler. The first one is the outermost. */
@@ -114,9 +116,9 @@ export interface FetchOptions {
   /** Messages at most. Default: 1. */
   max?: number;
   /** How long to wait for the first one. Default: not at all. */
-  waitMs?: number;
+  waitMs?: Millis;
   /** How long a lease lasts between renewals. Default: as the queue says. */
-  visibilityTimeoutMs?: number;
+  visibilityTimeoutMs?: Millis;
   /** The leases outlive this connection and are not renewed: they end by time, or by whoever presents the lease id. */
   detached?: boolean;
   /** Where a new group begins. */
@@ -130,7 +132,7 @@ export interface FetchOptions {
 /** How to call. */
 export interface CallOptions {
   /** How long to wait for the reply. Default: 30 s. */
-  timeoutMs?: number;
+  timeoutMs?: Millis;
   /** Headers of the request. */
   headers?: HeadersInit;
   /** Cancels the call. */
@@ -152,11 +154,11 @@ export interface Replied {
 /** What is said about a lease by its id: see `Client.settle`. */
 export type Settlement =
   | { readonly ack: true }
-  | { readonly nack: { readonly delayMs?: number; readonly reason?: string } }
-  | { readonly snoozeMs: number }
+  | { readonly nack: { readonly delayMs?: Millis; readonly reason?: string } }
+  | { readonly snoozeMs: Millis }
   | { readonly reject: string }
   | { readonly release: true }
-  | { readonly extendMs: number };
+  | { readonly extendMs: Millis };
 
 /**
  * Connects to a broker: `host:port` by TCP, `ws://host:port` by WebSocket; or to the leader of a cluster by some of its nodes, as an array
@@ -165,12 +167,13 @@ export type Settlement =
  * one does but refuses the token.
  */
 export async function connectClient(address: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
+  checkNodeVersion();
   for (const name of ["waitMs", "graceMs"] as const) {
     // A deadline that has just passed means not to wait.
-    checkMillis(name, Math.max(options[name] ?? 0, 0));
+    checkMillis(name, Math.max(toMillis(name, options[name] ?? 0), 0));
   }
   for (const name of ["heartbeatMs", "connectTimeoutMs", "maxLeaseMs"] as const) {
-    checkMillis(name, options[name]);
+    checkMillis(name, toMillis(name, options[name]));
   }
   await prepareScopes();
   const client = new Client(addressesOf(address), options, await programIdentity());
@@ -201,7 +204,7 @@ export class Client implements AsyncDisposable {
   /** @internal Use `connectClient`. */
   constructor(addresses: readonly string[], options: ConnectOptions, identity: Identity) {
     const window = new Window(options.publishWindow ?? 1024, options.publishWindowBytes ?? 16 * 1024 * 1024);
-    this.graceMs = options.graceMs ?? 25_000;
+    this.graceMs = toMillis("graceMs", options.graceMs ?? 25_000);
     this.logger = options.logger ?? console;
     this.#connection = new Connection(
       {
@@ -211,11 +214,11 @@ export class Client implements AsyncDisposable {
         runtimeVersion: VERSION,
         clientVersion: (options.clientVersion ?? identity.clientVersion ?? VERSION).slice(0, NAME_CHARS_MAX),
         application: options.clientName === undefined ? (identity.application ?? "").slice(0, NAME_CHARS_MAX) : "",
-        connectTimeoutMs: options.connectTimeoutMs ?? 5_000,
-        heartbeatMs: options.heartbeatMs,
-        maxLeaseMs: options.maxLeaseMs ?? 12 * 60 * 60 * 1000,
+        connectTimeoutMs: toMillis("connectTimeoutMs", options.connectTimeoutMs ?? 5_000),
+        heartbeatMs: toMillis("heartbeatMs", options.heartbeatMs),
+        maxLeaseMs: toMillis("maxLeaseMs", options.maxLeaseMs ?? 12 * 60 * 60 * 1000),
         reconnect: options.reconnect ?? {},
-        waitMs: options.waitMs ?? (options.worker === true ? WORKER_WAIT_MS : 0),
+        waitMs: toMillis("waitMs", options.waitMs) ?? (options.worker === true ? WORKER_WAIT_MS : 0),
         graceMs: this.graceMs,
         onConnection: options.onConnection,
         logger: this.logger,
@@ -337,10 +340,10 @@ export class Client implements AsyncDisposable {
    * Waits until the message is acknowledged, and resolves with its result; `undefined`: the ack had none. It goes on after a lost connection.
    * Throws RefusedError (`message-failed` with the dead letter's error, `message-not-found`, `records-off`) or UnavailableError (`timeout`).
    */
-  wait(queue: string, id: string, timeoutMs: number, options?: StatusOptions): Promise<Uint8Array | undefined>;
+  wait(queue: string, id: string, timeoutMs: Millis, options?: StatusOptions): Promise<Uint8Array | undefined>;
   /** @internal */
-  wait<R>(queue: string, id: string, timeoutMs: number, options: TypedStatusOptions | undefined, decode: Decode<R>): Promise<R | undefined>;
-  wait(queue: string, id: string, timeoutMs: number, options?: StatusOptions, decode: Decode<unknown> = raw): Promise<unknown> {
+  wait<R>(queue: string, id: string, timeoutMs: Millis, options: TypedStatusOptions | undefined, decode: Decode<R>): Promise<R | undefined>;
+  wait(queue: string, id: string, timeoutMs: Millis, options?: StatusOptions, decode: Decode<unknown> = raw): Promise<unknown> {
     const ask = (limit: Limit): Promise<Status<unknown>> => this.status(queue, id, options, decode, limit);
     const call = Outbox.current();
     const slot = call?.slots?.begin(call, queue, this.#connection.work.log);
@@ -612,7 +615,8 @@ interface AskOptions {
 
 function sayOf(settlement: Settlement): Say {
   if ("nack" in settlement) {
-    checkMillis("delayMs", settlement.nack.delayMs && Math.max(settlement.nack.delayMs, 0));
+    const delayMs = toMillis("delayMs", settlement.nack.delayMs);
+    checkMillis("delayMs", delayMs && Math.max(delayMs, 0));
     return nack(settlement.nack);
   }
   if ("snoozeMs" in settlement) {

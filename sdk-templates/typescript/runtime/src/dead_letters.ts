@@ -3,8 +3,9 @@
 import type { Admin } from "./admin.js";
 import type { Arrival } from "./delivery_decoder.js";
 import { type Decode, StoredMessage } from "./delivery.js";
-import { type Fields, checkOptionNames, millis } from "./encode.js";
+import { type Fields, checkOptionNames, epochMillis } from "./encode.js";
 import { parseId } from "./message_id.js";
+import type { Time } from "./time.js";
 import type { DeadLettersSchema } from "./wire_pb.js";
 
 /** Why a message is a dead letter. A broker that is newer than this client may send other words. */
@@ -18,9 +19,9 @@ export interface DeadLetterFilter {
   id?: string;
   reason?: DeadLetterReason;
   /** Dead-lettered then or later. */
-  since?: Date;
+  since?: Time;
   /** Dead-lettered before then. */
-  until?: Date;
+  until?: Time;
 }
 
 /** A message that could not be handled. Its `seq` is its place among the dead letters. */
@@ -73,8 +74,8 @@ export function choiceOf(queue: string, filter: DeadLetterFilter): Fields<typeof
     group,
     id: id === undefined ? undefined : parseId(id),
     reason,
-    sinceMs: millis("since", since?.getTime()),
-    untilMs: millis("until", until?.getTime()),
+    sinceMs: epochMillis("since", since),
+    untilMs: epochMillis("until", until),
   };
 }
 

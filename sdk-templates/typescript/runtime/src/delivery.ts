@@ -13,6 +13,7 @@ import * as Opcode from "./opcode.js";
 import { type PartCounts, partCounts } from "./parts.js";
 import { isFailure, isWait } from "./replay.js";
 import type { Loop } from "./shutdown.js";
+import { type Millis, toMillis } from "./time.js";
 
 /** A smaller body is cheaper to keep than its delivery is to copy. */
 const COPIED_BYTES_MIN = 8 * 1024;
@@ -291,12 +292,12 @@ export class Delivery<T> extends StoredMessage<T> {
   }
 
   /** The message comes again after `delayMs`, and this delivery counts no attempt. Throws a RefusedError for a delay that is negative or no number. */
-  snooze(delayMs: number): void {
+  snooze(delayMs: Millis): void {
     this.#settle(snooze(delayMs));
   }
 
   /** As `snooze`; resolves when that is durable. */
-  snoozeConfirmed(delayMs: number): Promise<void> {
+  snoozeConfirmed(delayMs: Millis): Promise<void> {
     return this.#settleConfirmed(snooze(delayMs));
   }
 
@@ -324,7 +325,7 @@ export class Delivery<T> extends StoredMessage<T> {
    * Makes the lease last so long from now, and as long with every renewal. Only a hint: the client renews by itself. Nobody needs to await
    * it; who does learns by `stale-lease` that the lease has ended.
    */
-  extend(lengthMs: number): Promise<void> {
+  extend(lengthMs: Millis): Promise<void> {
     return this.#lease === undefined ? Promise.resolve() : optional(this.#lease.leases.extend(this.#lease, lengthMs));
   }
 
@@ -387,7 +388,7 @@ export class Delivery<T> extends StoredMessage<T> {
 /** How an attempt failed. */
 export interface NackOptions {
   /** Before the next delivery; absent: the queue's `retry_backoff`. */
-  delayMs?: number;
+  delayMs?: Millis;
   /** Goes into the dead letter's headers. */
   reason?: string;
 }
@@ -398,7 +399,8 @@ export function nack({ delayMs, reason }: NackOptions): Say {
 }
 
 /** What says that a message is to come later. */
-export function snooze(delayMs: number): Say {
+export function snooze(duration: Millis): Say {
+  const delayMs = toMillis("the delay of a snooze", duration);
   checkMillis("the delay of a snooze", delayMs ?? Number.NaN);
   return { opcode: Opcode.Nack, delayMs: delay(delayMs), reason: "snoozed", snooze: true };
 }

@@ -4,6 +4,7 @@ import { create } from "@bufbuild/protobuf";
 import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
 
 import { invalid } from "./errors.js";
+import { type Millis, type Time, hasFixedLength, isDuration, toEpochMillis, toMillis } from "./time.js";
 import { toWireBytes } from "./wire_codec.js";
 
 type OrUndefined<T> = { [P in keyof T]?: T[P] | undefined };
@@ -73,7 +74,8 @@ export function checkMillis(name: string, ms: number | undefined): void {
 }
 
 /** A time in whole milliseconds, if there is one. A short one does not become 0, which often has a meaning of its own. */
-export function millis(name: string, ms: number | undefined): bigint | undefined {
+export function millis(name: string, duration: Millis | undefined): bigint | undefined {
+  const ms = toMillis(name, duration);
   checkMillis(name, ms);
   if (ms !== undefined && ms >= 2 ** 64) {
     throw invalid(`${name} is ${ms}, which is too long; use a smaller number of milliseconds`);
@@ -81,11 +83,23 @@ export function millis(name: string, ms: number | undefined): bigint | undefined
   return ms === undefined ? undefined : BigInt(ms > 0 ? Math.max(Math.round(ms), 1) : 0);
 }
 
+/** As `millis`, for a delay. A negative one has passed already. */
+export function delayMillis(name: string, duration: Millis | undefined): bigint | undefined {
+  const ms = toMillis(name, duration);
+  return millis(name, ms && Math.max(ms, 0));
+}
+
+/** As `millis`, for a point in time. */
+export function epochMillis(name: string, time: Time | undefined): bigint | undefined {
+  return time === undefined || time === null ? undefined : millis(name, toEpochMillis(name, time));
+}
+
 /** Longer than anything waits, and few enough for the field. */
 const DELAY_MS_MAX = 1e15;
 
 /** A delay in whole milliseconds: 0 when its time has passed already, as in `due - Date.now()`. What is no number is no delay. */
-export function delay(ms: number | undefined): bigint | undefined {
+export function delay(duration: Millis | undefined): bigint | undefined {
+  const ms = isDuration(duration) && !hasFixedLength(duration) ? undefined : toMillis("delayMs", duration);
   const whole = Math.round(Math.min(Math.max(Number(ms), 0), DELAY_MS_MAX));
   return whole >= 0 ? BigInt(whole) : undefined;
 }

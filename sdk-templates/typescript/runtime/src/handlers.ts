@@ -16,6 +16,7 @@ import { type Replay, isWait } from "./replay.js";
 import { type Scope, scopes } from "./scope.js";
 import type { Gate } from "./shared_limit.js";
 import { background } from "./shutdown.js";
+import { type Millis, toMillis } from "./time.js";
 import type { TestLink } from "./transport.js";
 import { defer } from "./turns.js";
 import { RetryError, SnoozeError, checkReturned, is, verdictOf } from "./verdicts.js";
@@ -32,7 +33,7 @@ const ABANDONED_MAX = 100;
 /** The time limit of a handler. */
 export interface HandlerLimit {
   /** How long one call of the handler may take. Then its `signal` is aborted, the attempt fails, and the next message is taken. Default: no limit. */
-  timeoutMs?: number;
+  timeoutMs?: Millis;
 }
 
 /** Tells a handler to give up. */
@@ -72,12 +73,12 @@ export class Handlers {
   #abandoned = 0;
   #confirming = 0;
 
-  constructor(connection: Connection, queue: string, group: string, concurrency: number, timeoutMs: number | undefined) {
+  constructor(connection: Connection, queue: string, group: string, concurrency: number, timeoutMs: Millis | undefined) {
     this.#connection = connection;
     this.queue = queue;
     this.#queueAndGroup = `${queue} ${group}`;
     this.#concurrency = concurrency;
-    this.#timeoutMs = timeoutMs ?? Infinity;
+    this.#timeoutMs = toMillis("timeoutMs", timeoutMs ?? Infinity);
     this.slots = new SlotWaits(concurrency);
     this.slots.queues.add(queue);
   }
@@ -372,7 +373,8 @@ export class Run implements Cancellation {
 }
 
 /** Refuses a time limit that no handler can keep. */
-export function checkLimit({ timeoutMs }: HandlerLimit): void {
+export function checkLimit(limit: HandlerLimit): void {
+  const timeoutMs = toMillis("timeoutMs", limit.timeoutMs);
   if (timeoutMs !== undefined && !(timeoutMs > 0)) {
     throw invalid(`timeoutMs is ${timeoutMs}, not a time above 0`);
   }

@@ -13,6 +13,7 @@ import { formatId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { type Throttle, throttled } from "./progress.js";
 import type { Loop } from "./shutdown.js";
+import { type Millis, toMillis } from "./time.js";
 import { type Recall, SettleSchema } from "./wire_pb.js";
 
 /** Leases of one frame at most. */
@@ -293,8 +294,9 @@ export class Leases {
    * Makes the lease end so long from now, 0: as long as at its delivery, and resolves when the broker has agreed. From then on it is renewed
    * for as long.
    */
-  extend(lease: Lease, lengthMs: number): Promise<void> {
+  extend(lease: Lease, length: Millis): Promise<void> {
     return new Promise((resolve, reject) => {
+      const lengthMs = toMillis("the length of a lease", length);
       if (!(lengthMs >= 0)) {
         throw invalid(`a lease cannot last ${lengthMs} ms`);
       }

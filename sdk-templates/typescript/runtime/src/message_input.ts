@@ -8,9 +8,11 @@ import type {
   MessageShape,
 } from "@bufbuild/protobuf";
 
+import type { TemporalDuration, Time } from "./time.js";
+
 /**
- * A message to send, or some of its fields. A Timestamp may be a Date, and a 64-bit integer may be
- * a safe integer.
+ * A message to send, or some of its fields. A Timestamp may be a Date or a Temporal.Instant, a
+ * Duration may be a Temporal.Duration, and a 64-bit integer may be a safe integer.
  */
 export type MessageInput<D extends DescMessage> = MessageInitShape<D> | FieldsOf<MessageShape<D>>;
 
@@ -33,12 +35,14 @@ export type FieldInput<F> = F extends bigint
     : F extends readonly (infer Item)[]
       ? readonly FieldInput<Item>[]
       : F extends Message<"google.protobuf.Timestamp">
-        ? Date | FieldsOf<F>
-        : F extends Message
-          ? FieldsOf<F>
-          : IsStruct<F> extends true
-            ? JsonObjectInput
-            : { [K in keyof F]: FieldInput<F[K]> };
+        ? Time | FieldsOf<F>
+        : F extends Message<"google.protobuf.Duration">
+          ? TemporalDuration | FieldsOf<F>
+          : F extends Message
+            ? FieldsOf<F>
+            : IsStruct<F> extends true
+              ? JsonObjectInput
+              : { [K in keyof F]: FieldInput<F[K]> };
 
 /** A field type that has no fields of its own. */
 export type Scalar = string | number | bigint | boolean | Uint8Array | undefined;
@@ -46,11 +50,18 @@ export type Scalar = string | number | bigint | boolean | Uint8Array | undefined
 /** Whether `F` is the type that protobuf-es gives to a Struct field. */
 export type IsStruct<F> = string extends keyof F ? (JsonObject extends F ? true : false) : false;
 
-/** The JSON for a Struct. A Date is sent as its ISO 8601 string. */
+/** The JSON for a Struct. A time or a duration is sent as its ISO 8601 string. */
 export interface JsonObjectInput {
   readonly [key: string]: JsonInput | undefined;
 }
 
-/** Any JSON value, or a Date. */
+/** Any JSON value, a time or a duration. */
 export type JsonInput =
-  string | number | boolean | null | Date | readonly JsonInput[] | JsonObjectInput;
+  | string
+  | number
+  | boolean
+  | null
+  | Time
+  | TemporalDuration
+  | readonly JsonInput[]
+  | JsonObjectInput;

@@ -1,6 +1,6 @@
 // A message as a row of the outbox. The broker sees it only after the commit, so what every broker would refuse is refused here.
 
-import { checkWellFormed, millis } from "./encode.js";
+import { checkWellFormed, delayMillis, epochMillis, millis } from "./encode.js";
 import { RefusedError, invalid } from "./errors.js";
 import { checkFlowOptions } from "./flow_control.js";
 import { formatId, parseId } from "./message_id.js";
@@ -50,10 +50,10 @@ function optionsOf(given: OutboxOptions): object {
     priority,
     delay_key: key("delay key", delayKey),
     unique_key: key("unique key", uniqueKey),
-    delay_ms: whole("delayMs", delayMs && Math.max(delayMs, 0)),
-    max_delay_ms: whole("maxDelayMs", maxDelayMs),
-    deliver_at_ms: whole("deliverAt", deliverAt?.getTime()),
-    ttl_ms: whole("ttlMs", ttlMs),
+    delay_ms: whole(delayMillis("delayMs", delayMs)),
+    max_delay_ms: whole(millis("maxDelayMs", maxDelayMs)),
+    deliver_at_ms: whole(epochMillis("deliverAt", deliverAt)),
+    ttl_ms: whole(millis("ttlMs", ttlMs)),
   };
   if (options.delay_ms !== undefined && options.deliver_at_ms !== undefined) {
     throw invalid("the message has delayMs and deliverAt; give one of them");
@@ -107,9 +107,8 @@ function bytesOf(what: string, text: string): number {
   return new TextEncoder().encode(text).length;
 }
 
-function whole(name: string, ms: number | undefined): number | undefined {
-  const rounded = millis(name, ms);
-  return rounded === undefined ? undefined : Number(rounded);
+function whole(ms: bigint | undefined): number | undefined {
+  return ms === undefined ? undefined : Number(ms);
 }
 
 function base64(bytes: Uint8Array): string {

@@ -4,6 +4,7 @@ import type { Client } from "./client.js";
 import { QwerqError } from "./errors.js";
 import type { Published, PublishOptions } from "./publish.js";
 import type { OutMessage } from "./publisher.js";
+import type { Millis } from "./time.js";
 
 /** What a delayed message waits for. */
 export interface Parts {
@@ -42,7 +43,7 @@ export interface PartsOptions extends Omit<PublishOptions, "delayMs" | "deliverA
   /** Names the set. While its message waits, a repeated call skips the parts that the broker has, unless they have changed. */
   delayKey: string;
   /** Parts that have not ended after this time count as missing. */
-  deadlineMs: number;
+  deadlineMs: Millis;
   /** The group that ends the parts. Absent: the oldest group of their queue. */
   group?: string;
   /** Deliver the message even if parts have failed or are missing. By default it then becomes a dead letter. */

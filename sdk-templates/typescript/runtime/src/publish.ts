@@ -3,11 +3,12 @@
 
 import type { BinaryReader } from "@bufbuild/protobuf/wire";
 
-import { encode, encodeExactly, millis, wholeNumber } from "./encode.js";
+import { encode, delayMillis, encodeExactly, epochMillis, millis, wholeNumber } from "./encode.js";
 import { type QwerqError, fromWire, invalid } from "./errors.js";
 import { formatId, parseId } from "./message_id.js";
 import type { Part, Parts } from "./parts.js";
 import type { RetryKey } from "./retry_key.js";
+import type { Millis, Time } from "./time.js";
 import { fromWireBytes, hasField, readPayload } from "./wire_codec.js";
 import { ErrorSchema, PublishItemSchema, PublishSchema } from "./wire_pb.js";
 
@@ -30,13 +31,13 @@ export interface PublishOptions {
    */
   idempotencyKey?: string;
   /** Deliver not before so long from now. A negative delay has passed already. */
-  delayMs?: number;
+  delayMs?: Millis;
   /** Deliver not before that time. */
-  deliverAt?: Date;
+  deliverAt?: Time;
   /** Names a delayed message. It replaces the delayed message with the same key, and `cancel` removes it. At most 256 bytes. */
   delayKey?: string;
   /** With a `delayKey`: the message is due after so long at the latest, however often it is replaced. The first publish fixes that time. */
-  maxDelayMs?: number;
+  maxDelayMs?: Millis;
   /** The publish is a duplicate until the message with this key has started or finished, as the queue's `unique_until` says. At most 1,024 bytes. */
   uniqueKey?: string;
   /** The message waits for parts. It needs a `delayKey`, and a delay as its deadline. `publishParts` sets this. */
@@ -44,7 +45,7 @@ export interface PublishOptions {
   /** The message is a part that another one waits for. `publishParts` sets this. */
   part?: Part;
   /** Drop, or dead-letter, when undelivered so long after falling due. */
-  ttlMs?: number;
+  ttlMs?: Millis;
   /** The publisher's own id, as a ULID's text; without one the broker makes one. */
   id?: string;
   /** Ends the waiting; a message that was sent stays sent. */
@@ -142,8 +143,8 @@ function encodeOptions(options: PublishOptions): Uint8Array {
     orderingKey,
     idempotencyKey,
     id: id === undefined ? undefined : parseId(id),
-    delayMs: millis("delayMs", delayMs && Math.max(delayMs, 0)),
-    deliverAtMs: millis("deliverAt", deliverAt?.getTime()),
+    delayMs: delayMillis("delayMs", delayMs),
+    deliverAtMs: epochMillis("deliverAt", deliverAt),
     ttlMs: millis("ttlMs", ttlMs),
     lane,
     priority,

@@ -26,6 +26,7 @@ import { type Processed, type ResultWriter, returning } from "./results.js";
 import { type Schedule, type ScheduleInput, type ScheduleOptions, Schedules } from "./schedules.js";
 import type { Declared, Status, StatusOptions } from "./status.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
+import type { Millis } from "./time.js";
 
 /** What generated code says about a queue. */
 export interface ContractInfo {
@@ -150,7 +151,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   /** Waits until the message is acknowledged, and resolves with its result if it has one. See `Client.wait` for what it throws. */
-  async wait(id: string, timeoutMs: number, options?: StatusOptions): Promise<Result | undefined> {
+  async wait(id: string, timeoutMs: Millis, options?: StatusOptions): Promise<Result | undefined> {
     return this.#client.wait(this.contract.queue, id, timeoutMs, { ...options, declared: this.#declared() }, this.#decodeResult);
   }
 

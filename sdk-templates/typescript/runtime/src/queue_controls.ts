@@ -7,6 +7,7 @@ import { type DeadLetterFilter, choiceOf } from "./dead_letters.js";
 import { millis } from "./encode.js";
 import { type QwerqError, fromWire, invalid, ignoreCode } from "./errors.js";
 import * as Opcode from "./opcode.js";
+import type { Millis } from "./time.js";
 import {
   ControlSchema,
   ControlledSchema,
@@ -27,7 +28,7 @@ export interface ResumeOptions {
 /** Selects the deliveries to pause, and for how long. */
 export interface PauseOptions extends ResumeOptions {
   /** The length of the pause. By default it lasts until `resume`. */
-  forMs?: number;
+  forMs?: Millis;
 }
 
 /** The number of a queue's messages in each state. */

@@ -4,6 +4,7 @@
 import { type DescField, type DescMessage, type MessageShape, type UnknownField, fromBinary, isMessage } from "@bufbuild/protobuf";
 import { BinaryReader, BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 
+import { isTemporal } from "./time.js";
 import { classOf } from "./value_error.js";
 
 /** By field number what is read below it; undefined: everything. */
@@ -89,7 +90,7 @@ function unknownMark(names: readonly string[]): UnknownField[] {
 function isUnset(message: Readonly<Fields>, name: string): boolean {
   const value = Object.hasOwn(message, name) ? message[name] : undefined;
   if (typeof value === "object" && value !== null) {
-    return classOf(value) !== "Date" && Object.values(value).every((member) => member === undefined);
+    return classOf(value) !== "Date" && !isTemporal(value) && Object.values(value).every((member) => member === undefined);
   }
   // A 64-bit field with `jstype = JS_STRING` defaults to "0".
   return !value || value === "0";

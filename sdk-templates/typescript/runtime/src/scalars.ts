@@ -4,6 +4,7 @@
 import { ScalarType } from "@bufbuild/protobuf";
 import { WireType } from "@bufbuild/protobuf/wire";
 
+import { isInstant, isTemporal } from "./time.js";
 import { ValueError, classOf, mismatch } from "./value_error.js";
 import type { Writer } from "./writer.js";
 
@@ -145,10 +146,13 @@ function toBit(value: unknown): number {
 
 /** Returns the digits of a string, a bigint, or an object such as a Decimal or a Long. */
 function toNumeral(value: unknown): string {
+  if (isInstant(value)) {
+    return String(value.epochMilliseconds);
+  }
   if (
     typeof value === "string" ||
     typeof value === "bigint" ||
-    (isConvertible(value) && !ArrayBuffer.isView(value))
+    (isConvertible(value) && !ArrayBuffer.isView(value) && !isTemporal(value))
   ) {
     const text = String(value.valueOf()).trim();
     if (text !== "" && Number.isFinite(Number(text))) {

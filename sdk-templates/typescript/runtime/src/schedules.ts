@@ -8,6 +8,7 @@ import { checkFlowOptions } from "./flow_control.js";
 import * as Opcode from "./opcode.js";
 import { type HeadersInit, wireHeaders } from "./publish.js";
 import type { Fingerprint } from "./request.js";
+import type { Millis } from "./time.js";
 import {
   DoneSchema,
   type ScheduleInfo,
@@ -24,13 +25,13 @@ export interface ScheduleOptions {
   /** A cron expression with five fields, or a name such as `@daily`. */
   cron?: string;
   /** An interval of at least one second. */
-  everyMs?: number;
+  everyMs?: Millis;
   /** The time zone of `cron`, such as `Europe/Berlin`. Defaults to UTC. */
   tz?: string;
   /** Which missed runs are published late. Defaults to `last`. */
   missed?: "last" | "all";
   /** The upper bound of a fixed delay that is added to every run. */
-  jitterMs?: number;
+  jitterMs?: Millis;
   /** The headers of each message. */
   headers?: HeadersInit;
   /** Defaults to the schedule's name, so that runs do not overlap. Use `""` for no key. */
@@ -40,7 +41,7 @@ export interface ScheduleOptions {
   /** The priority of each message, from 0 to 9. */
   priority?: number;
   /** How long after its scheduled time a message expires. Defaults to the queue's `message_ttl`. */
-  ttlMs?: number;
+  ttlMs?: Millis;
 }
 
 /** {@link ScheduleOptions} that may be `undefined`, so that a {@link Schedule} can be passed. */

@@ -7,6 +7,7 @@ import { QwerqError, UnavailableError } from "./errors.js";
 import type { Progress } from "./progress.js";
 import { backupTimer } from "./real_timers.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
+import { type Millis, toMillis } from "./time.js";
 import type { MessageStatusResponse } from "./wire_pb.js";
 
 /** The first and the longest pause between two questions. */
@@ -78,12 +79,13 @@ export interface Limit {
  */
 export async function finished<R>(
   id: string,
-  timeoutMs: number,
+  timeout: Millis,
   ask: (limit: Limit) => Promise<Status<R>>,
   published: Promise<void> | undefined,
   wakers: readonly (AbortSignal | undefined)[],
   deadlock?: string,
 ): Promise<R | undefined> {
+  const timeoutMs = toMillis("timeoutMs", timeout);
   checkMillis("timeoutMs", timeoutMs ?? Number.NaN);
   const deadline = performance.now() + timeoutMs;
   const leftMs = (): number => deadline - performance.now();

@@ -20,6 +20,7 @@ import type { Status, StatusOptions } from "./status.js";
 import type { Check, Complete, Input } from "./strict_fields.js";
 import type { Linked, LinkedReturn } from "./strict_links.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
+import type { Millis } from "./time.js";
 import type { Transaction } from "./transaction.js";
 
 /** The types that generated code declares for a strict queue. */
@@ -111,7 +112,7 @@ export interface StrictQueue<in out T extends StrictTypes>
   wait(
     this: T["records"] extends false ? "wait needs keep_finished on this queue" : unknown,
     id: string,
-    timeoutMs: number,
+    timeoutMs: Millis,
     options?: InGroup<StatusOptions, T["group"]>,
   ): Promise<T["result"] | undefined>;
   /** Opens a subscription. */

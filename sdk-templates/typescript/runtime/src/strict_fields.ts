@@ -9,6 +9,7 @@
 import type { Message } from "@bufbuild/protobuf";
 
 import type { FieldInput, FieldsOf, IsStruct, Scalar } from "./message_input.js";
+import type { TemporalDuration, Time } from "./time.js";
 
 /** Marks a constraint, which the compiler falls back to if an argument does not satisfy it. */
 declare const NOT_INFERRED: unique symbol;
@@ -54,7 +55,7 @@ type ValueProblems<V, F, R, Depth extends number> = unknown extends V | F
   ? never
   : Depth extends 0
     ? never
-    : V extends Scalar | Date | null | void
+    : V extends Scalar | Time | TemporalDuration | null | void
       ? never
       : FieldProblems<V, F, R, Depth>;
 

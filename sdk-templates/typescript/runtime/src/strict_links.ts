@@ -8,6 +8,7 @@ import type { Message } from "@bufbuild/protobuf";
 
 import type { IsStruct, Scalar } from "./message_input.js";
 import type { Inferred } from "./strict_fields.js";
+import type { TemporalDuration, Time } from "./time.js";
 
 /** An argument of type `V` for the message `M`. In a batch, it may be paired with options. */
 export type Linked<V, M> = V extends unknown
@@ -25,7 +26,7 @@ export type LinkedReturn<V, M> =
 /** Mirrors the value `V` of a field of type `F`. */
 type Links<V, F> = unknown extends V
   ? unknown
-  : V extends Scalar | Date | null | void
+  : V extends Scalar | Time | TemporalDuration | null | void
     ? unknown
     : ObjectLinks<V, NonNullable<F>>;
 

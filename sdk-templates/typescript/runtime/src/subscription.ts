@@ -13,6 +13,7 @@ import type { Fingerprint, Receiver } from "./request.js";
 import type { Gate } from "./shared_limit.js";
 import { Loop } from "./shutdown.js";
 import { logDelivery, resumePosition } from "./stream_position.js";
+import { type Millis, type Time, toEpochMillis } from "./time.js";
 import { type ConsumeAck, ConsumeSchema, type StartAt as WireStartAt } from "./wire_pb.js";
 
 /** `ROLE_TAIL`: follows the tail without a group and without leases. */
@@ -32,7 +33,7 @@ const PREFETCH_BYTES_DEFAULT = 16 * 1024 * 1024;
 const SUSPECTS = 32;
 
 /** Where a new group, or a reader without one, begins: at the oldest message, at the next one, at an offset, or at a time. */
-export type StartAt = "beginning" | "end" | { readonly offset: bigint | number } | { readonly time: Date };
+export type StartAt = "beginning" | "end" | { readonly offset: bigint | number } | { readonly time: Time };
 
 /** How to consume. */
 export interface ConsumeOptions extends HandlerLimit {
@@ -49,7 +50,7 @@ export interface ConsumeOptions extends HandlerLimit {
    */
   concurrency?: number;
   /** How long a lease lasts between renewals. Default: as the queue says. */
-  visibilityTimeoutMs?: number;
+  visibilityTimeoutMs?: Millis;
   /** Where a new group, or a reader without one, begins. */
   startAt?: StartAt;
   /** Follow the tail without a group and without leases. */
@@ -598,7 +599,7 @@ export function wireStartAt(startAt: StartAt): Pick<WireStartAt, "at"> {
   if ("offset" in startAt) {
     return { at: { case: "offset", value: BigInt(wholeNumber("the offset", startAt.offset)) } };
   }
-  return { at: { case: "timeMs", value: BigInt(wholeNumber("the time to start at", startAt.time.getTime())) } };
+  return { at: { case: "timeMs", value: BigInt(wholeNumber("the time to start at", toEpochMillis("the time to start at", startAt.time))) } };
 }
 
 /** `length` counts the parameters before the first one with a default value. One that takes `signal` apart wants the cancellation all the same. */

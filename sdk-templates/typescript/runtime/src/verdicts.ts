@@ -3,6 +3,7 @@
 import { checkMillis } from "./encode.js";
 import { QwerqError } from "./errors.js";
 import { errorsIn } from "./failure.js";
+import { type Millis, toMillis } from "./time.js";
 
 /** A handler throws it when its message is hopeless: it goes to failure handling at once, which is the dead letter queue by default. */
 export class RejectError extends QwerqError {
@@ -19,9 +20,9 @@ export class RetryError extends QwerqError {
   /** How long to wait before the next attempt. */
   readonly delayMs: number;
 
-  constructor(reason: string, options: { delayMs: number; cause?: unknown }) {
+  constructor(reason: string, options: { delayMs: Millis; cause?: unknown }) {
     super("retry", reason, options);
-    this.delayMs = options.delayMs;
+    this.delayMs = toMillis("delayMs", options.delayMs);
   }
 
   override get retryable(): boolean {
@@ -36,10 +37,10 @@ export class SnoozeError extends QwerqError {
   readonly delayMs: number;
 
   /** Throws a RefusedError for a delay that is negative or no number. */
-  constructor(delayMs: number) {
+  constructor(delayMs: Millis) {
     super("snoozed", "snoozed");
-    checkMillis("the delay of a snooze", delayMs ?? Number.NaN);
-    this.delayMs = delayMs;
+    this.delayMs = toMillis("the delay of a snooze", delayMs);
+    checkMillis("the delay of a snooze", this.delayMs ?? Number.NaN);
   }
 }
 

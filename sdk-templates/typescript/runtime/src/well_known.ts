@@ -4,6 +4,14 @@
 import { type DescField, type DescMessage, isMessage } from "@bufbuild/protobuf";
 import { isWrapperDesc } from "@bufbuild/protobuf/wkt";
 
+import {
+  NO_FIXED_LENGTH,
+  type TemporalDuration,
+  type TemporalInstant,
+  hasFixedLength,
+  isDuration,
+  isInstant,
+} from "./time.js";
 import { ValueError, classOf, mismatch } from "./value_error.js";
 
 /** The start of the year 1 and the end of the year 9999, in seconds since 1970. */
@@ -22,10 +30,9 @@ export type Convert = (value: unknown) => unknown;
 export function conversionTo(schema: DescMessage, field?: DescField): Convert | undefined {
   switch (schema.typeName) {
     case "google.protobuf.Timestamp":
-      return (value) =>
-        classOf(value) === "Date" ? fromDate(value as Date) : checkTimestamp(value);
+      return toTimestamp;
     case "google.protobuf.Duration":
-      return checkDuration;
+      return (value) => checkDuration(isDuration(value) ? fromDuration(value) : value);
     case "google.protobuf.Struct": {
       // protobuf-es represents a Struct as JSON in all fields except that of a Value.
       const isJson = field !== undefined && field.parent.typeName !== "google.protobuf.Value";
@@ -47,6 +54,27 @@ export function conversionTo(schema: DescMessage, field?: DescField): Convert | 
   }
 }
 
+function toTimestamp(value: unknown): unknown {
+  if (classOf(value) === "Date") {
+    return fromDate(value as Date);
+  }
+  return checkTimestamp(isInstant(value) ? fromInstant(value) : value);
+}
+
+function fromInstant({ epochMilliseconds, epochNanoseconds }: TemporalInstant): object {
+  const seconds = Math.floor(epochMilliseconds / 1000);
+  return { seconds, nanos: Number(epochNanoseconds - BigInt(seconds) * BigInt(1e9)) };
+}
+
+function fromDuration(duration: TemporalDuration): object {
+  if (!hasFixedLength(duration)) {
+    throw new ValueError(`the duration ${NO_FIXED_LENGTH}`);
+  }
+  const parts = duration.round({ largestUnit: "seconds" });
+  const nanos = parts.milliseconds * 1e6 + parts.microseconds * 1e3 + parts.nanoseconds;
+  return { seconds: parts.seconds, nanos };
+}
+
 function fromDate(date: Date): object {
   const year = date.getUTCFullYear();
   if (!(year >= 1 && year <= 9999)) {
@@ -56,7 +84,7 @@ function fromDate(date: Date): object {
 }
 
 function checkTimestamp(value: unknown): unknown {
-  const [seconds, nanos] = partsOfTime(value);
+  const [seconds, nanos] = partsOfTime(value, "a Date or a Temporal.Instant");
   if (seconds < TIMESTAMP_SECONDS_MIN || seconds > TIMESTAMP_SECONDS_MAX) {
     throw new ValueError("the time is outside the years 1 to 9999; for milliseconds, pass a Date");
   }
@@ -67,7 +95,7 @@ function checkTimestamp(value: unknown): unknown {
 }
 
 function checkDuration(value: unknown): unknown {
-  const [seconds, nanos] = partsOfTime(value);
+  const [seconds, nanos] = partsOfTime(value, "a Temporal.Duration");
   if (Math.abs(seconds) > DURATION_SECONDS_MAX) {
     throw new ValueError("the duration is longer than 10,000 years");
   }
@@ -81,13 +109,13 @@ function checkDuration(value: unknown): unknown {
  * Returns the seconds and nanos of a time. A part that is no number is NaN, which the encoder reports
  * later. Refuses the objects of date libraries, which would otherwise arrive as 1970 or as zero.
  */
-function partsOfTime(value: unknown): [seconds: number, nanos: number] {
+function partsOfTime(value: unknown, native: string): [seconds: number, nanos: number] {
   if (typeof value !== "object" || value === null) {
     return [0, 0];
   }
   if (!("nanos" in value)) {
     if (!hasVisibleData(value) || Object.keys(value).some((key) => key !== "seconds")) {
-      throw mismatch("{ seconds, nanos }, or a Date for a Timestamp", value);
+      throw mismatch(`{ seconds, nanos }, or ${native}`, value);
     }
   }
   const { seconds, nanos } = value as { seconds?: unknown; nanos?: unknown };

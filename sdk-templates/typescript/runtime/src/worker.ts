@@ -37,6 +37,7 @@ import type { CheckResult, InGroup, StrictQueue, StrictResultQueue, StrictServic
 import type { Input } from "./strict_fields.js";
 import type { LinkedReturn } from "./strict_links.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
+import { toMillis } from "./time.js";
 import { checkReturned } from "./verdicts.js";
 
 export { SharedLimit } from "./shared_limit.js";
@@ -224,8 +225,9 @@ export class Worker {
   handleBatch(
     queue: Queue<DescMessage> | string,
     handler: (messages: readonly Delivery<never>[], context: HandlerContext) => Returned,
-    { messages = 100, waitMs = 1_000, keyRuns = false, concurrency = 1, ...options }: BatchOptions = {},
+    { messages = 100, waitMs: wait = 1_000, keyRuns = false, concurrency = 1, ...options }: BatchOptions = {},
   ): this {
+    const waitMs = toMillis("waitMs", wait);
     const limits = { messages: atOnce("messages", messages) || 1, waitMs, keyRuns, concurrency: atOnce("concurrency", concurrency) || 1 };
     if (!(waitMs >= 0)) {
       throw invalid(`waitMs is ${waitMs}, not a time from 0`);

@@ -1,0 +1,110 @@
+//! An output imports another output's types only if they are those of its own contracts.
+
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, run_ok};
+use crate::support::project::Project;
+
+const EMAIL: &str = "message Email { string from = 1; Address to = 2; }";
+const ADDRESS: &str = "message Address { string name = 1; string host = 2; }";
+
+/// For each language, the line with which the output `src/b` imports jobs.proto from `src/a`.
+const IMPORTS: [(&str, &str); 6] = [
+    ("go", "files = { 'jobs.proto' = 'example.com/shop/src/a/jobs/v1;jobsv1' }"),
+    ("go", "files = { '*' = 'example.com/shop/src/a/jobs/v1' }"),
+    ("python", "files = { 'jobs.proto' = 'a' }"),
+    ("rust", "files = { 'jobs.proto' = 'crate::a' }"),
+    ("rust", "extern_path = { '.jobs.v1' = 'crate::a::jobs::v1' }"),
+    ("typescript", "files = { 'jobs.proto' = './src/a' }"),
+];
+
+/// Each queue has its own jobs.proto, which is a variation of that of `receipts`.
+fn broker() -> Broker {
+    let broker = Broker::start(&[]);
+    let owner = Project::empty();
+    let path = owner.path("jobs.proto");
+    let path = path.to_str().expect("a path in UTF-8");
+    for (queue, package, email, address) in [
+        ("receipts", "jobs.v1", EMAIL, ADDRESS),
+        ("same", "jobs.v1", EMAIL, ADDRESS),
+        ("older", "jobs.v1", "message Email { string from = 1; }", ""),
+        ("newer", "jobs.v1", EMAIL, &ADDRESS.replace('}', "bool is_local = 3; }")),
+        ("swapped", "jobs.v1", "message Email { Address to = 1; string from = 2; }", ADDRESS),
+        ("nested", "jobs.v1", EMAIL, "message Address { string host = 1; string name = 2; }"),
+        ("unrelated", "alerts.v1", EMAIL, ADDRESS),
+    ] {
+        owner.write(
+            "jobs.proto",
+            &format!("syntax = 'proto3'; package {package}; {email} {address}"),
+        );
+        let message = format!("{package}.Email");
+        run_ok(&broker, &["contract", "register", "-q", queue, "-p", path, "-m", &message]);
+    }
+    broker
+}
+
+/// A project with one output for `receipts`, and one for `queue` that has the further `line`.
+fn project(lang: &str, queue: &str, line: &str) -> Project {
+    let output = |out, queue| {
+        format!("[[output]]\nlang = '{lang}'\nout = 'src/{out}'\nqueues = ['{queue}']\n")
+    };
+    let project =
+        Project::new(&format!("{}{}{line}\n", output("a", "receipts"), output("b", queue)));
+    project.write("go.mod", "module example.com/shop\n");
+    project
+}
+
+#[test]
+fn an_import_is_advised_only_from_the_output_whose_types_cover_the_other() {
+    let broker = broker();
+    let advice = |queue| project("go", queue, "").exits_with(0, &broker.broker(), &[]);
+    for queue in ["same", "older"] {
+        contains_all(&advice(queue), &["have src/b import what src/a has"]);
+    }
+    contains_all(&advice("newer"), &["have src/a import what src/b has"]);
+
+    for (queue, remedy) in
+        [("swapped", "`package`"), ("nested", "`package`"), ("unrelated", "one [[output]]")]
+    {
+        let printed = advice(queue);
+        contains_all(&printed, &["panics when it starts", remedy]);
+        assert!(!printed.contains("files ="), "{printed}");
+    }
+}
+
+#[test]
+fn an_import_of_conflicting_types_is_refused_in_every_language() {
+    let broker = broker();
+    for (lang, line) in IMPORTS {
+        for (queue, cause) in [("swapped", "jobs.v1.Email"), ("nested", "jobs.v1.Address")] {
+            let project = project(lang, queue, line);
+            let printed = project.exits_with(1, &broker.broker(), &[]);
+            contains_all(&printed, &["src/b imports jobs.proto from src/a", cause]);
+            assert!(!project.path("src").exists(), "{lang}: nothing is written");
+        }
+    }
+
+    let (lang, line) = IMPORTS[0];
+    let printed = project(lang, "unrelated", line).exits_with(1, &broker.broker(), &[]);
+    contains_all(&printed, &["it has no alerts.v1."]);
+}
+
+#[test]
+fn an_import_of_compatible_types_passes_with_a_warning_only_if_they_lack_a_field() {
+    let broker = broker();
+    for (lang, line) in IMPORTS {
+        for queue in ["same", "older"] {
+            project(lang, queue, line).ok(&broker.broker(), &[]);
+        }
+        let printed = project(lang, "newer", line).exits_with(0, &broker.broker(), &[]);
+        contains_all(&printed, &["warning: src/b imports", "jobs.v1.Address lacks a member"]);
+    }
+}
+
+#[test]
+fn one_output_for_conflicting_types_advises_another_package() {
+    let broker = broker();
+    for lang in ["go", "proto", "python", "rust", "typescript"] {
+        let project = project(lang, "receipts', 'swapped", "");
+        contains_all(&project.exits_with(1, &broker.broker(), &[]), &["another `package`"]);
+    }
+}
