@@ -314,5 +314,6 @@ const SKIP_TY: &str = "# ty: ignore  # ty: ignore[unused-ignore-comment, unused-
 
 fn copied(text: &str) -> String {
     let header = crate::copy_header();
-    format!("# {header}\n# flake8: noqa\n# fmt: off\n# pyright: basic\n{SKIP_TY}\n{text}")
+    let markers = "# flake8: noqa\n# fmt: off\n# isort: skip_file\n# pyright: basic";
+    format!("# {header}\n{markers}\n{SKIP_TY}\n{text}")
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::cli::words;
+use crate::support::cli::{contains_all, words};
 use crate::support::project::{NOBODY, Project, order};
 
 const QUEUE: &str = "[[queue]]\nname = 'orders'\nmessage = 'shop.v1.Order'\n";
@@ -33,6 +33,18 @@ fn every_copied_file_names_its_licence() {
             let is_tag = |line: &str| line.ends_with("SPDX-License-Identifier: Apache-2.0");
             assert!(text.lines().take(2).any(is_tag), "{path}");
         }
+    }
+}
+
+#[test]
+fn every_python_file_tells_formatters_to_skip_it() {
+    let project = project(QUEUE);
+    generate(&project, "python");
+    let mut files = project.files();
+    files.retain(|(path, _)| path.ends_with(".py") || path.ends_with(".pyi"));
+    assert!(!files.is_empty());
+    for (_, bytes) in files {
+        contains_all(&String::from_utf8(bytes).unwrap(), &["\n# fmt: off\n# isort: skip_file\n"]);
     }
 }
 
