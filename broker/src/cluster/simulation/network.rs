@@ -376,6 +376,11 @@ fn answer_vote(end: End, request: VoteRequest) -> Reply<VoteResponse> {
     )
 }
 
+/// Answers a request for a vote, with the clocks that a real connection's handshake carries.
+fn answer_candidate(end: End, request: VoteRequest) -> Reply<(ClockReport, VoteResponse)> {
+    Box::pin(async move { Some((end.time.report(), answer_vote(end, request).await?)) })
+}
+
 fn answer_pre_vote(end: End, (from, last): (u64, Option<LogId>)) -> Reply<bool> {
     Box::pin(async move { Some(rpc::pre_vote(&end.log, &end.flags, &end.lease, from, last)) })
 }
@@ -427,7 +432,10 @@ impl Route for SimRoute {
     }
 
     async fn vote(&self, request: VoteRequest) -> io::Result<VoteResponse> {
-        self.net.ask(self.node, self.target, request, answer_vote).await
+        let (clock, response) =
+            self.net.ask(self.node, self.target, request, answer_candidate).await?;
+        self.time.note(self.target, Some(clock));
+        Ok(response)
     }
 
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> io::Result<Vote> {

@@ -40,8 +40,9 @@ use crate::shard::{Command, Member};
 /// The entry before a cluster's first.
 const FOUNDING: Applied = Applied { term: 0, index: 1, crc: 0 };
 
-/// Small, so that a run fills several of them.
-const SEGMENT_BYTES: u32 = 8 << 10;
+/// Small, so that a run fills several of them. One turn must fit, with a large message of each
+/// publisher.
+const SEGMENT_BYTES: u32 = 12 << 10;
 
 /// The shard's limit for a batch. No simulated batch comes near it, but the shard moves due messages
 /// only if the largest possible one would fit.

@@ -180,9 +180,10 @@ impl ClusterTime {
 
     /// Saves the offset of the wall clock whenever it changes, for as long as it is polled.
     pub(crate) async fn keep_saved<F: Files>(&self, log: &Log<F>, lease: &Lease) {
+        // A node that has lost its log knows no members until a snapshot arrives.
+        let has_peers = || log.is_healing() || lease.has_others();
         loop {
-            let needs_first_save =
-                log.hard_state().wall_offset.is_none() && (log.is_healing() || lease.has_others());
+            let needs_first_save = log.hard_state().wall_offset.is_none() && has_peers();
             let interval = if needs_first_save { FIRST_SAVE_INTERVAL } else { SAVE_INTERVAL };
             Runtime::sleep(interval).await;
             let Some(offset) = self.report().measured_offset() else { continue };
@@ -194,7 +195,7 @@ impl ClusterTime {
             }
 
             // A lone voter has no peer to correct it, so it restarts like a single broker.
-            let wanted = lease.has_others().then_some(offset);
+            let wanted = has_peers().then_some(offset);
             let is_stale = match (log.hard_state().wall_offset, wanted) {
                 (Some(saved), Some(wanted)) => saved.ahead_ms.abs_diff(wanted.ahead_ms) >= STEP_MS,
                 (saved, wanted) => saved != wanted,

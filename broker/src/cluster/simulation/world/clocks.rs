@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::{WORLD, World, dice, runtime, spawn_on, up_to};
 use crate::clock::{difference, wall_clock};
 use crate::cluster::simulation::claimant::Taking;
+use crate::limits::LEADER_HEARTBEAT;
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -146,4 +147,28 @@ fn a_pause_of_all_nodes_counts() {
         world.pass(Duration::from_secs(20));
         world.await_healthy_leader();
     });
+}
+
+#[test]
+fn a_node_that_waits_for_its_first_snapshot_saves_its_clock_offset() {
+    let _ending = runtime::begin(0);
+    let mut world = World::of(3, false, false, false);
+    let leader = world.await_healthy_leader();
+    let mut empty = world.make(4);
+    empty.start();
+    world.nodes.push(empty);
+    world.pass(LEADER_HEARTBEAT);
+
+    // The node receives only heartbeats, so it learns the time, but not the members.
+    let [from, to] = [leader, 4].map(|id| world.net.end(id).expect("the node runs"));
+    for _ in 0..10 {
+        let report = runtime::on_node(leader, || from.time.report());
+        runtime::on_node(4, || to.time.follow(report));
+        world.pass(LEADER_HEARTBEAT);
+    }
+    let saved = to.log.hard_state().wall_offset.expect("the offset is saved");
+    assert!(saved.ahead_ms.abs_diff(runtime::wall_offset(4)) < 1_000, "{saved:?}");
+    for node in &mut world.nodes {
+        node.crash(false);
+    }
 }
