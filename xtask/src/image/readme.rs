@@ -73,7 +73,7 @@ impl<'a> Reader<'a> {
 
         let config = self.project.join("qwerq.toml");
         ensure!(config.metadata()?.uid() == READER_ID, "the reader does not own qwerq.toml");
-        contains(&fs::read_to_string(config)?, r#"owner = "my-shop""#)
+        contains(&fs::read_to_string(config)?, r#"owner = "my-shop-"#)
     }
 
     pub(super) fn sends_a_typed_message(&self) -> Result<()> {
