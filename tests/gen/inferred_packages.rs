@@ -39,7 +39,8 @@ fn a_new_package_is_named_after_the_crate_or_project() {
         [("Cargo.toml", "[workspace]"), ("mail/Cargo.toml", CRATE), ("mail/src/lib.rs", JOB)];
     let taken =
         [("Cargo.toml", CRATE), ("proto/own.proto", "syntax = 'proto3'; package mail_sender.v1;")];
-    let cases: [(&[(&str, &str)], &str, &str); 7] = [
+    type Files<'a> = &'a [(&'a str, &'a str)];
+    let cases: [(Files<'_>, &str, &str); 7] = [
         (&[("Cargo.toml", CRATE)], FROM_RUST, "mail_sender.v1"),
         (&member, "--rust mail/src", "mail_sender.v1"),
         (&taken, FROM_RUST, "mail_sender.jobs.v1"),
