@@ -258,6 +258,7 @@ fn a_contract_that_is_inferred_from_scratch_keeps_null_and_has_plain_fields_for_
 #[test]
 fn an_own_struct_for_a_message_that_is_named_like_a_wrapper_stays_a_struct() {
     let project = Project::empty();
+    project.write("Cargo.toml", "[package]\nname = 'jobs'");
     let source = job("days: Option<Days>")
         + "#[qwerq::message(\"jobs.v1.Job.DaysOrNull\")] struct Days { value: Option<u32> }";
     infer_rust(&project, 0, &source);
