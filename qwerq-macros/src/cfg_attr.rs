@@ -11,7 +11,7 @@ use syn::{Attribute, Data, DeriveInput, Meta, Token, parse_quote};
 
 use crate::diagnostics::code;
 
-/// The arguments of a `cfg_attr`.
+/// A parsed `#[cfg_attr(CONDITION, ATTRIBUTES..)]`.
 pub(crate) struct CfgAttr {
     condition: TokenStream,
     pub(crate) attributes: Punctuated<Meta, Token![,]>,

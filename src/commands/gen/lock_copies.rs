@@ -15,7 +15,8 @@ use crate::input::text;
 
 const MANIFEST: &str = "Cargo.toml";
 
-/// Fails if a crate would read a copy that differs from `lock`, whose folder is `project`.
+/// Fails if a Rust crate has its own copy of qwerq.lock, and that copy differs from `lock`.
+/// `project` is the folder of the original.
 pub(super) fn check(project: &Path, lock: &Lock) -> Result<(), Failure> {
     let project = paths::absolute(project);
     let root = project.ancestors().find(|folder| is_workspace(folder)).unwrap_or(&project);

@@ -166,7 +166,7 @@ impl SimFiles {
         disk.inodes[disk.names[name]].cached.clone()
     }
 
-    /// The bytes that are certain to survive a power loss, of one file after the other.
+    /// Returns the synced contents of all files, concatenated. They survive any power loss.
     pub(crate) fn durable_bytes(&self) -> Vec<u8> {
         let disk = self.disk();
         let mut bytes = Vec::new();

@@ -1,4 +1,4 @@
-//! Names the protobuf package of a new file.
+//! Chooses the protobuf package for a .proto file that `contract infer` creates.
 //!
 //! Teams name their files and types alike, and one client cannot have two types with the same full
 //! name. So the package is named after the crate or project.

@@ -11,7 +11,7 @@ interface Host {
   readonly navigator?: { readonly userAgent?: string };
 }
 
-/** Throws on an old Node. Other runtimes pass, even if they report the version that they imitate. */
+/** Throws if Node is too old. Deno, Bun and Workers also report a Node version, which is ignored. */
 export function checkNodeVersion(): void {
   const { process, navigator } = globalThis as Host;
   const { node = "", deno, bun } = process?.versions ?? {};

@@ -53,7 +53,7 @@ export function hasFixedLength({ years, months, weeks }: TemporalDuration): bool
   return years === 0 && months === 0 && weeks === 0;
 }
 
-/** Converts the option `name` to milliseconds, if it is a `Temporal.Duration`. */
+/** Converts a `Temporal.Duration` to milliseconds, and returns other values unchanged. Errors quote `name`. */
 export function toMillis<T>(name: string, value: T | TemporalDuration): T | number {
   if (!isDuration(value)) {
     return value;
@@ -64,7 +64,7 @@ export function toMillis<T>(name: string, value: T | TemporalDuration): T | numb
   return value.total("milliseconds");
 }
 
-/** Converts the option `name` to milliseconds since 1970. */
+/** Converts a time to milliseconds since 1970. Errors quote `name`. */
 export function toEpochMillis(name: string, time: Time): number {
   if (isInstant(time)) {
     return time.epochMilliseconds;
