@@ -59,7 +59,9 @@ fn time_after_restart(reports: &[ClockReport], logged: Logged) -> Millis {
             Some(estimate) if logged.allows(estimate.time_ms) => estimates.push(estimate.time_ms),
             // This clock was set back, so its saved offset no longer applies.
             Some(_) => corrected_walls.push(report.wall_ms),
-            None => {}
+            // This node has no offset, as after a lost disk. If it abstained, one clock that was set
+            // forward could decide alone.
+            None => estimates.push(logged.time_ms),
         }
     }
 
@@ -142,6 +144,20 @@ mod tests {
 
         let walls = [at(120), NOW].map(|wall_ms| ClockReport { wall_ms, estimate: None });
         assert_eq!(start_time(&walls, Logged { time_ms: 0, ahead_ms: 0 }), StartTime::Wall(NOW));
+    }
+
+    #[test]
+    fn a_node_without_an_offset_does_not_let_one_clock_decide() {
+        let saved = |minutes| ClockReport {
+            wall_ms: at(minutes),
+            estimate: Some(Estimate { term: 3, time_ms: at(minutes), is_measured: false }),
+        };
+        let empty = ClockReport { wall_ms: at(300), estimate: None };
+        let logged = Logged { time_ms: at(-30), ahead_ms: 0 };
+
+        assert_eq!(start_time(&[saved(120), empty], logged), StartTime::Logical(at(-30)));
+        assert_eq!(start_time(&[saved(120), saved(0), empty], logged), StartTime::Logical(NOW));
+        assert_eq!(start_time(&[saved(0), saved(0), empty], logged), StartTime::Logical(NOW));
     }
 
     #[test]

@@ -31,7 +31,7 @@ use crate::limits::LEADER_HEARTBEAT;
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How often a new node checks whether it has an offset to save. Until it has saved one, it cannot
-/// outvote a wrong clock after a restart of all nodes.
+/// confirm how long all nodes were down.
 const FIRST_SAVE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A leader whose last heartbeat is older than this may be gone.
