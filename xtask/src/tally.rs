@@ -65,6 +65,16 @@ impl Tally {
     }
 }
 
+/// Returns the names of the failed tests in the output of `go test -v`, `node --test` or pytest.
+pub(crate) fn failed_tests(output: &str) -> Vec<&str> {
+    let mut names = Vec::new();
+    for line in output.lines().map(str::trim_start) {
+        let prefixes = ["--- FAIL: ", "not ok ", "FAILED "];
+        names.extend(prefixes.iter().find_map(|prefix| line.strip_prefix(prefix)));
+    }
+    names
+}
+
 /// Returns the number directly before `word`, or 0 if there is none.
 fn number_before(text: &str, word: &str) -> u64 {
     let Some((before, _)) = text.split_once(word) else {

@@ -9,10 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 use crate::step::{Outcome, Ran};
-use crate::tally::Tally;
+use crate::tally::{Tally, failed_tests};
 
 /// How many of the slowest steps the summary lists.
 const SLOWEST: usize = 15;
+
+/// How many failed tests of one step the summary names.
+const FAILURES_NAMED: usize = 5;
 
 /// What ran so far.
 pub(super) struct Report {
@@ -54,7 +57,10 @@ impl Report {
         println!("{word:>7} {:6.1} s  {name}", took.as_secs_f64());
         if outcome == Outcome::Failed {
             println!("{output}");
-            self.failed.push(name.clone());
+            // A log is often cut to its end, which may lie far behind this output.
+            let mut lines = vec![name.as_str()];
+            lines.extend(failed_tests(&output).into_iter().take(FAILURES_NAMED));
+            self.failed.push(lines.join("\n    "));
         }
         self.skips.extend(tally.reasons.iter().map(|reason| format!("{name}: {reason}")));
         self.tally.add(tally);
@@ -139,6 +145,24 @@ mod tests {
             report.totals(),
             ["   1.0 s  cli", "   2.0 s  cli (inline)", "   1.0 s  go client"]
         );
+    }
+
+    #[test]
+    fn the_summary_names_the_failed_tests_of_a_runner() {
+        let output =
+            "--- PASS: TestA (0.1s)\n--- FAIL: TestB (0.2s)\n    --- FAIL: TestB/c (0.2s)\nFAIL";
+        let mut report = Report::new();
+        report.add(Ran {
+            name: "go client".to_owned(),
+            outcome: Outcome::Failed,
+            tally: Tally::of(output),
+            output: output.to_owned(),
+            took: Duration::from_secs(1),
+        });
+
+        let summary = report.summary();
+        let failed = "Failed:\n  go client\n    TestB (0.2s)\n    TestB/c (0.2s)\n\n";
+        assert!(summary.contains(failed), "{summary}");
     }
 
     #[test]
