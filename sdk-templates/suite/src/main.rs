@@ -37,5 +37,7 @@ fn run() -> Result<()> {
         .with_context(|| format!("cannot read {}", path.display()))?;
     let case: Case =
         serde_json::from_str(&text).with_context(|| format!("{} is no case", path.display()))?;
+    // On a busy machine, compiling takes longer than a client waits for the answer to its HELLO.
+    message::pool();
     Script::new()?.play(case.broker)
 }

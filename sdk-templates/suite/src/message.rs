@@ -22,7 +22,8 @@ impl FileResolver for Embedded {
     }
 }
 
-fn pool() -> &'static DescriptorPool {
+/// Returns the protocol's descriptors. The first call compiles them.
+pub(crate) fn pool() -> &'static DescriptorPool {
     static POOL: OnceLock<DescriptorPool> = OnceLock::new();
     POOL.get_or_init(|| {
         let mut compiler = protox::Compiler::with_file_resolver(Embedded);
