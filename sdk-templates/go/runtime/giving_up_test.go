@@ -3,6 +3,7 @@ package qwerq
 import (
 	"context"
 	"errors"
+	"net"
 	"strings"
 	"testing"
 
@@ -68,6 +69,17 @@ func TestConsumersReturnTheRefusalThatEndedTheirClient(t *testing.T) {
 	}
 }
 
+// hangUpOnAll closes each connection at once, until the listener is closed.
+func hangUpOnAll(listener net.Listener) {
+	for {
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		conn.Close()
+	}
+}
+
 func TestConsumersReturnTheLastErrorWhenTheReconnectAttemptsRunOut(t *testing.T) {
 	for name, consume := range consumers {
 		t.Run(name, func(t *testing.T) {
@@ -77,7 +89,7 @@ func TestConsumersReturnTheLastErrorWhenTheReconnectAttemptsRunOut(t *testing.T)
 			p.opens("billing")
 
 			p.conn.Close()
-			b.acceptBare().conn.Close()
+			go hangUpOnAll(b.listener)
 			if err := <-ended; !errors.Is(err, ErrConnect) {
 				t.Errorf("it returned %v", err)
 			}
