@@ -133,6 +133,32 @@ fn the_largest_history_goes_before_a_queue_is_refused_and_unsettled_events_stay(
 }
 
 #[test]
+fn a_stalled_replay_of_the_history_stops_only_its_own_stream() {
+    let Some(disk) = SmallDisk::of_size(512 * MIB) else { return };
+    let broker = disk.broker();
+    run_ok(&broker, &words("queue create events --mode stream --max-age 30d"));
+    let mut raw = Raw::hello(broker.address);
+    let event = mebibyte("events", 64 << 10);
+    for _ in 0..200 {
+        assert_eq!(refusal(&mut raw, &event), None);
+    }
+    run_ok(&broker, &words("group create debug -q events --from beginning"));
+    let first_seq = raw.info("events").first_seq;
+
+    let names_the_group = |error: wire::Error| error.message.contains("group `debug` replays");
+    until("the stream is refused", || refusal(&mut raw, &event).is_some_and(names_the_group));
+    let payment = mebibyte("payments", 64 << 10);
+    until("a queue takes a publish", || refusal(&mut raw, &payment).is_none());
+    for _ in 0..10 {
+        assert_eq!(refusal(&mut raw, &payment), None);
+    }
+    assert_eq!(raw.info("events").first_seq, first_seq, "the replay has no gap");
+
+    run_ok(&broker, &words("group delete debug -q events --yes"));
+    until("the stream takes events again", || refusal(&mut raw, &event).is_none());
+}
+
+#[test]
 fn a_stream_with_max_age_keeps_more_than_a_gibibyte_of_settled_events() {
     let mut broker = Broker::start(&[]);
     run_ok(&broker, &words("queue create log --mode stream --max-age 30d"));

@@ -4,6 +4,7 @@
 //!
 //! The largest history loses its oldest events first, so a busy stream does not erase a quiet one.
 
+use crate::Group;
 use crate::dispatch::{Proposal, propose_removal};
 use crate::queue::Queue;
 use crate::state::State;
@@ -34,6 +35,17 @@ impl Queue {
             return 0;
         }
         self.settled_bytes().saturating_sub(SPARED_BYTES)
+    }
+
+    /// Returns the bytes of history that only a replay keeps from being evictable, and the group that
+    /// is furthest behind.
+    #[must_use]
+    pub fn replayed_history(&self) -> Option<(&Group, u64)> {
+        if !self.options.keeps_history() || !self.is_replayed() {
+            return None;
+        }
+        let group = self.groups().values().min_by_key(|group| group.floor)?;
+        Some((group, self.replayed_bytes()))
     }
 
     /// Selects the oldest evictable events until they add up to `bytes`, but at most `count_max`.

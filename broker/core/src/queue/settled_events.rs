@@ -227,6 +227,12 @@ impl Queue {
         self.settled_events.once.is_some()
     }
 
+    /// Returns the total size of the events that were settled once, and that a group waits for again.
+    pub(crate) fn replayed_bytes(&self) -> u64 {
+        let SettledEvents { now, once } = &self.settled_events;
+        once.as_ref().map_or(0, |once| once.bytes - now.bytes)
+    }
+
     /// Returns the events that were settled once, if a group waits for some of them.
     pub(crate) fn replayed_events(&self) -> Option<&IntervalSet> {
         self.settled_events.once.as_ref().map(|once| &once.seqs)

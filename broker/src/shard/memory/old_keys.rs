@@ -1,7 +1,7 @@
 //! Keeps the idempotency keys that have outlasted their window within their share of the memory.
 //!
-//! They must never cause a refusal, so they give way before memory or the disk is short. The core
-//! chooses the keys, and an entry evicts them on every node.
+//! They must never cause a refusal, so they give way before memory or the disk is short, but only
+//! after the history of streams. The core chooses the keys, and an entry evicts them on every node.
 
 use qwerq_core::Millis;
 
@@ -57,7 +57,7 @@ impl Shard {
         let ample = self.memory.limit.map_or(OLD_KEYS_BYTES, |it| it / 100 * OLD_KEYS_PERCENT);
         let room = match &self.memory.account {
             // Their text is on the disk.
-            _ if self.space.room.is_nearly_low() => 0,
+            _ if self.is_nearly_full_despite_eviction() => 0,
             Some(account) => {
                 let others = account.used().saturating_sub(self.state.old_key_bytes());
                 (account.limit() / 100 * MEMORY_WARNING_PERCENT).saturating_sub(others)
@@ -81,6 +81,7 @@ mod tests {
     use prost::Message;
     use qwerq_proto::wire;
 
+    use crate::session::Operation;
     use crate::shard::command::{Command, PublishCommand};
     use crate::shard::tests::{CLIENT, Stepped};
 
@@ -120,6 +121,36 @@ mod tests {
             let fifo = duplicates(&mut stepped, "payments.fifo", 0..1).await;
             assert_eq!([plain, fifo], expected, "after another {ms} ms");
         }
+    }
+
+    #[tokio::test]
+    async fn old_keys_stay_while_the_history_of_a_stream_can_give_way() {
+        let data = tempfile::tempdir().unwrap();
+        let mut stepped = Stepped::start(data.path());
+        duplicates(&mut stepped, "payments", 0..30_000).await;
+        stepped.shard.clock.skip(HOUR);
+        let options = wire::QueueOptions {
+            mode: Some("stream".to_owned()),
+            max_age_ms: Some(24 * HOUR),
+            ..wire::QueueOptions::default()
+        };
+        let create =
+            wire::QueueCreate { name: "events".to_owned(), options: Some(options), sets_up: false };
+        stepped.send(Command::operation(CLIENT, Operation::QueueCreate(create)));
+        let event = wire::PublishItem { payload: vec![0; 1 << 19].into(), ..Default::default() };
+        for number in 0..32 {
+            stepped.publish(number, "events", event.clone());
+            while stepped.turn() {}
+        }
+
+        // Such a disk is nearly full with less than 32 MiB free, and has enough room with 40 MiB.
+        let mut evicts_with = |free_mib: u64| {
+            stepped.shard.space.room.disk_bytes = 64 << 20;
+            stepped.shard.space.room.disk_free = free_mib << 20;
+            stepped.shard.key_check_due().is_some()
+        };
+        assert!(!evicts_with(31), "the history covers the shortage");
+        assert!(evicts_with(10));
     }
 
     #[tokio::test]

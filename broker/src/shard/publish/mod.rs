@@ -218,6 +218,7 @@ impl Shard {
             if queue.options.is_placeholder && command.is_typed() {
                 return Err(new_queues::not_declared(&queue.name));
             }
+            self.check_replay_for_publish(queue)?;
             return Ok(Some(queue.id));
         }
         if command.may_create {

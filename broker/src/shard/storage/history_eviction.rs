@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use qwerq_core::{Queue, QueueId};
+use qwerq_proto::{ErrorCode, wire};
 use qwerq_storage::store::Write;
 
 use crate::runtime;
@@ -69,6 +70,34 @@ impl HistoryEviction {
 }
 
 impl Shard {
+    /// Returns whether the disk is nearly full, and stays so even if all history is deleted.
+    pub(in crate::shard) fn is_nearly_full_despite_eviction(&self) -> bool {
+        let evictable = || self.state.queues().map(Queue::evictable_bytes).sum::<u64>();
+        self.space.room.is_nearly_low() && evictable() < self.expected_room().missing_room()
+    }
+
+    /// Refuses a publish to a stream whose history would have to give way, but is being replayed.
+    /// Deleting it would leave a gap in the replay, and more events would take the space of all
+    /// other queues.
+    pub(in crate::shard) fn check_replay_for_publish(
+        &self,
+        stream: &Queue,
+    ) -> Result<(), wire::Error> {
+        if self.space.room.is_nearly_low()
+            && let Some((group, bytes)) = stream.replayed_history()
+            && bytes >= self.expected_room().missing_room()
+            && self.is_nearly_full_despite_eviction()
+        {
+            let (group, queue) = (&group.name, &stream.name);
+            let text = format!(
+                "the disk is nearly full, and the history of `{queue}` cannot give way while group \
+                 `{group}` replays it; let that group catch up, delete it, or free some space"
+            );
+            return Err(ErrorCode::StorageFull.with(text).retry_after_ms(1_000));
+        }
+        Ok(())
+    }
+
     /// Decides how much history to delete for disk space. It is called after each measurement.
     pub(super) fn plan_history_eviction(&mut self) {
         let is_short = self.space.is_short() || self.space.is_low();
