@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::support::connect;
+use crate::support::http::ask;
 use crate::{port, register, rest, start};
 
 #[test]
@@ -25,6 +26,25 @@ fn a_script_publishes_takes_and_acknowledges_with_a_result() {
     assert_eq!(call("Ack", ack.clone()).ok(), json!({}));
     assert_eq!(call("Ack", ack).ok(), json!({"lost": [delivery["lease"]]}));
     assert_eq!(call("Take", json!({"waitMs": 0})).ok(), json!({"jobs": []}));
+}
+
+#[test]
+fn the_header_idempotency_key_numbers_the_messages_without_a_key_as_in_rest() {
+    let (broker, _) = start(&[]);
+    let duplicates = |key, messages: Value| -> Vec<bool> {
+        let headers = [("content-type", "application/json"), ("idempotency-key", key)];
+        let path = "/qwerq.q_orders.c_active.Queue/PublishBatch";
+        let body = json!({"messages": messages}).to_string();
+        let batch = ask(port(&broker), "POST", path, &headers, body.as_bytes()).ok();
+        let results = batch["results"].as_array().expect("a result for each message");
+        results.iter().map(|result| result["published"]["duplicate"] == true).collect()
+    };
+    let plain = json!({"body": {"id": "a"}});
+    let keyed = json!({"body": {"id": "a"}, "options": {"idempotencyKey": "own"}});
+
+    assert_eq!(duplicates("k", json!([plain, plain])), [false, false]);
+    assert_eq!(duplicates("k", json!([plain, plain, plain])), [true, true, false]);
+    assert_eq!(duplicates("k", json!([keyed])), [false]);
 }
 
 #[test]

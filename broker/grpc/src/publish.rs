@@ -9,6 +9,7 @@ use qwerq_core::MessageId;
 use qwerq_json::id_text;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 use qwerq_web::contracts::Typed;
+use qwerq_web::idempotency_key::IdempotencyKey;
 use qwerq_web::peer::request_trace;
 
 use crate::call::QueueCall;
@@ -50,6 +51,7 @@ async fn publish(
     let options = messages.first().and_then(|first| first.options.as_ref());
     let session = call.session(options.map_or("", |options| &options.client));
     session.demand(Opcode::Publish, Right::Publish, &call.queue)?;
+    let key = IdempotencyKey::of(call.context.headers())?;
     let converter = match call.is_json() {
         true => Some(Box::pin(Converter::new(call, &session, atomic)).await?),
         false => None,
@@ -67,10 +69,11 @@ async fn publish(
     }
     let mut violations = Vec::new();
     let mut refusals = Vec::with_capacity(messages.len());
-    for message in messages {
+    for (index, message) in messages.into_iter().enumerate() {
         let body = message.body.clone().unwrap_or_default();
         match item_of(message, converter.as_ref()) {
-            Ok((item, violation)) => {
+            Ok((mut item, violation)) => {
+                key.add_to(&mut item, index);
                 violations.extend(violation.map(|violation| (publish.items.len(), violation)));
                 publish.items.push(item);
                 refusals.push(None);

@@ -17,6 +17,7 @@ pub mod deadline;
 pub mod forward;
 mod half_close;
 mod http2;
+pub mod idempotency_key;
 pub mod json_lists;
 mod kept_types;
 mod limiter;

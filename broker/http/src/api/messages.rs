@@ -8,6 +8,7 @@ use qwerq_broker::front_end::{LocalSession, RequestTrace};
 use qwerq_broker::token::Right;
 use qwerq_json::{ProblemBody, Published, durability_word, id_text};
 use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_web::idempotency_key::IdempotencyKey;
 use qwerq_web::peer::request_trace;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -21,7 +22,6 @@ use crate::extract::{
 use crate::problem::{Problem, status_of};
 
 use super::declared;
-use super::idempotency_key::IdempotencyKey;
 use super::message::{self, ResponseFormat};
 use super::message_page::{MessagePage, PageWriter};
 use super::new_message::{Converted, NewMessage};
@@ -156,8 +156,9 @@ pub(crate) async fn publish(
     };
     let RawBody(body) = body.inspect_err(|problem| refused(&session, problem, &[]))?;
     session.demand(Opcode::Publish, Right::Publish, &queue)?;
-    let key =
-        IdempotencyKey::of(&headers).inspect_err(|problem| refused(&session, problem, &body))?;
+    let key = IdempotencyKey::of(&headers)
+        .map_err(Problem::from)
+        .inspect_err(|problem| refused(&session, problem, &body))?;
     let trace = request_trace(&headers);
     let mut publish = wire::Publish {
         queue: queue.clone(),

@@ -20,7 +20,6 @@ mod finished;
 mod group_messages;
 mod groups;
 mod history;
-mod idempotency_key;
 mod lanes;
 mod leases;
 mod message;

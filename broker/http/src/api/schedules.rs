@@ -8,6 +8,7 @@ use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_json::Schedule;
 use qwerq_proto::{Opcode, op, wire};
+use qwerq_web::idempotency_key::IdempotencyKey;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -16,7 +17,6 @@ use crate::HttpState;
 use crate::extract::{JsonBody, NoBody, Nothing, Path, Query, Session};
 use crate::problem::Problem;
 
-use super::idempotency_key::IdempotencyKey;
 use super::new_message::no_payload;
 use super::schedule::ScheduleSettings;
 
