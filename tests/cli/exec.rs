@@ -81,6 +81,32 @@ fn a_signal_lets_the_running_command_finish() {
     assert_eq!(backlog(&broker), ["a", "b"][handled..]);
 }
 
+/// A command whose children hold the consumer's stdout open for ever, unless it has run before.
+const ENDLESS_CHILD: &str = "[ -e begun ] || (touch begun; while :; do sleep 0.05; done) | cat";
+
+#[test]
+fn no_process_of_a_command_outlives_its_lease_or_its_consumer() {
+    let broker = broker("--max-deliveries 9", "a\nb\nc\n");
+    let begin = |flags: &[&str]| {
+        let folder = tempfile::tempdir().expect("a folder");
+        let args = [&["consume", "jobs", "--exec", ENDLESS_CHILD], flags].concat();
+        let mut command = broker.command(&args);
+        let command = command.current_dir(&folder).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let consumer = command.spawn().expect("the binary starts");
+        until("the command runs", || folder.path().join("begun").exists());
+        (consumer, folder)
+    };
+
+    // `finish` reads the output to its end, so it returns only when every process has gone.
+    let (mut consumer, _folder) = begin(&["-n", "1"]);
+    run_ok(&broker, &words("message retry jobs --seq 0"));
+    assert_eq!(consumer.finish().status.code(), Some(1));
+
+    let (mut consumer, _folder) = begin(&[]);
+    signal(&consumer, Signal::KILL);
+    assert_eq!(consumer.finish().status.code(), None);
+}
+
 #[test]
 fn a_closed_stdout_fails_one_message_at_most() {
     let broker = broker("--max-deliveries 1", "a\nb\nc\n");

@@ -3,17 +3,12 @@
 //! The worker renews the lease and settles the message. Its handler only passes the message to
 //! [`Runner`], which counts the messages and runs one command at a time.
 
-use std::io;
-use std::process::{ExitStatus, Stdio};
-
 use qwerq::worker::{Attempting, Outcome, Worker};
 use qwerq::{App, AppError, Client, Ctx, ErrorCode};
-use tokio::io::AsyncWriteExt as _;
-use tokio::process::Command;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use super::ConsumeArgs;
 use super::notes::PriorState;
+use super::{ConsumeArgs, shell};
 use crate::broker;
 use crate::failure::{self, Failure};
 use crate::input::interruption::Interruption;
@@ -163,7 +158,7 @@ impl Runner<'_> {
 
     async fn run_one(&mut self, message: &Ctx) -> Result<Outcome, Failure> {
         let line = self.lines.delivery_line(self.client, message.delivery()).await?;
-        let status = run_shell(self.command, line + "\n").await.map_err(|error| {
+        let status = shell::run(self.command, line + "\n").await.map_err(|error| {
             Failure::failed(format!("cannot run the command with `sh`: {error}"))
         })?;
         if status.success() {
@@ -192,16 +187,4 @@ impl Runner<'_> {
             None => Ok(()),
         }
     }
-}
-
-async fn run_shell(command: &str, input: String) -> io::Result<ExitStatus> {
-    let mut shell = Command::new("sh")
-        .args(["-c", command])
-        .stdin(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()?;
-    let mut stdin = shell.stdin.take().expect("stdin is piped");
-    // A command need not read its input, so only its exit code counts.
-    tokio::spawn(async move { stdin.write_all(input.as_bytes()).await });
-    shell.wait().await
 }

@@ -10,6 +10,7 @@ mod lines;
 mod notes;
 mod printer;
 mod settle;
+mod shell;
 
 use std::time::Duration;
 
