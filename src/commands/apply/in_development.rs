@@ -35,6 +35,6 @@ pub(crate) fn run(config: &Path, broker: &BrokerArgs) -> Result<(), Failure> {
             is_development: true,
             ..Run::new(Registry::Live(&downloads), &required)
         };
-        super::apply(&client, &run, &queues, &mut report).await
+        super::apply(broker, &client, &run, &queues, &mut report).await
     })
 }

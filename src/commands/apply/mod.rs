@@ -73,6 +73,10 @@ Examples:
 /// Maximum number of times to plan when other clients change the same queues concurrently.
 const PLANS_MAX: usize = 8;
 
+/// The remedy for an interrupted run. Until it is finished, the broker may not know that the changes
+/// are the file's.
+const RUN_AGAIN: &str = "run `qwer-q apply` again before you change the file";
+
 #[derive(Debug, Args)]
 pub(crate) struct ApplyArgs {
     /// File that declares the queues
@@ -131,7 +135,7 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
             prunes: args.prune,
             ..Run::new(Registry::Live(&downloads), &required)
         };
-        apply(&client, &run, &queues, &mut report).await
+        apply(&args.broker, &client, &run, &queues, &mut report).await
     })
 }
 
@@ -166,6 +170,7 @@ fn read(config: &Path, report: &mut Report) -> Result<Vec<wanted::Queue>, Failur
 
 /// Checks the file, and then changes the broker unless the run is dry.
 async fn apply(
+    broker: &BrokerArgs,
     client: &Client,
     run: &Run<'_>,
     queues: &[wanted::Queue],
@@ -199,7 +204,9 @@ async fn apply(
         let is_done = execute(run, &review.plans, found).await?;
         let first = first.get_or_insert(review);
         if is_done {
-            history.write(client, &first.plans, &first.forced, &BTreeSet::new()).await?;
+            let client = record(broker, client, history, first).await.map_err(|failure| {
+                failure.context("the changes were made, but are not recorded").next_step(RUN_AGAIN)
+            })?;
             report.summary(&match count_changes(&first.plans) {
                 0 => unchanged(&report.config, &first.plans),
                 count => format!("made {}", counted(count, "change", "changes")),
@@ -208,6 +215,28 @@ async fn apply(
         }
     }
     Err(contended())
+}
+
+/// Records the file after its changes, and returns the client that did it.
+///
+/// Without the record, a revert of the file would not remove what this run has added. So a lost
+/// connection, as in a failover, is replaced once.
+async fn record(
+    broker: &BrokerArgs,
+    client: &Client,
+    history: &History<'_>,
+    review: &Review,
+) -> Result<Client, Failure> {
+    let skipped = BTreeSet::new();
+    let write = async |client: Client| {
+        history.write(&client, &review.plans, &review.forced, &skipped).await.map(|()| client)
+    };
+    match write(client.clone()).await {
+        Err(error) if error.is_retryable() || matches!(error, qwerq::Error::Closed) => {
+            Ok(write(broker.connect().await?).await?)
+        }
+        written => Ok(written?),
+    }
 }
 
 /// Ends a run that changes nothing.
@@ -239,8 +268,7 @@ fn count_changes(plans: &[Plan]) -> u64 {
 /// Makes the changes. Returns `false` if another client has changed one of their queues meanwhile.
 async fn execute(run: &Run<'_>, plans: &[Plan], found: &Found) -> Result<bool, Failure> {
     let verdicts = define::send(run, plans, found, false).await.map_err(|error| {
-        broker::failure(error, None)
-            .context("completed changes are kept, and the next `qwer-q apply` applies the rest")
+        broker::failure(error, None).context(format!("completed changes are kept; {RUN_AGAIN}"))
     })?;
     Ok(verdicts.is_some())
 }

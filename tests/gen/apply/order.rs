@@ -20,6 +20,16 @@ use crate::support::project::Project;
 fn proxy_that_cuts_after(changes: usize, broker: SocketAddr) -> (String, thread::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("it has one").to_string();
+    let link = move || {
+        let client = listener.accept().expect("the command connects").0;
+        drop(listener);
+        drop(pass(client, broker, changes));
+    };
+    (address, thread::spawn(link))
+}
+
+/// Forwards a connection to a broker, up to `changes` requests that are not read-only.
+fn pass(mut client: TcpStream, broker: SocketAddr, changes: usize) -> io::Result<()> {
     let reading = [
         Opcode::Hello,
         Opcode::Heartbeat,
@@ -28,35 +38,29 @@ fn proxy_that_cuts_after(changes: usize, broker: SocketAddr) -> (String, thread:
         Opcode::ScheduleInfo,
         Opcode::SchemaGet,
     ];
-    let pass = move || -> io::Result<()> {
-        let mut client = listener.accept()?.0;
-        let mut broker = TcpStream::connect(broker)?;
-        drop(listener);
-        client.set_nodelay(true).and(broker.set_nodelay(true))?;
-        let mut replies = broker.try_clone()?;
-        let mut back = client.try_clone()?;
-        let replying = thread::spawn(move || {
-            (io::copy(&mut replies, &mut back), back.shutdown(Shutdown::Both))
-        });
-        let mut header = [0; FRAME_HEADER_BYTES];
-        let mut passed = 0;
-        while client.read_exact(&mut header).is_ok() {
-            passed += usize::from(!reading.iter().any(|opcode| *opcode as u8 == header[0]));
-            if passed > changes {
-                break;
-            }
-            let mut frame = header.to_vec();
-            (&client)
-                .take(u32::from_be_bytes([header[2], header[3], header[4], header[5]]).into())
-                .read_to_end(&mut frame)?;
-            broker.write_all(&frame)?;
+    let mut broker = TcpStream::connect(broker)?;
+    client.set_nodelay(true).and(broker.set_nodelay(true))?;
+    let mut replies = broker.try_clone()?;
+    let mut back = client.try_clone()?;
+    let replying =
+        thread::spawn(move || (io::copy(&mut replies, &mut back), back.shutdown(Shutdown::Both)));
+    let mut header = [0; FRAME_HEADER_BYTES];
+    let mut passed = 0;
+    while client.read_exact(&mut header).is_ok() {
+        passed += usize::from(!reading.iter().any(|opcode| *opcode as u8 == header[0]));
+        if passed > changes {
+            break;
         }
+        let mut frame = header.to_vec();
+        (&client)
+            .take(u32::from_be_bytes([header[2], header[3], header[4], header[5]]).into())
+            .read_to_end(&mut frame)?;
+        broker.write_all(&frame)?;
+    }
 
-        broker.shutdown(Shutdown::Write)?;
-        drop(replying.join());
-        Ok(())
-    };
-    (address, thread::spawn(move || drop(pass())))
+    broker.shutdown(Shutdown::Write)?;
+    drop(replying.join());
+    Ok(())
 }
 
 /// Interrupts a run after 0, 1, 2 and more requests, and lets a second run finish. `prepare`
@@ -79,6 +83,31 @@ fn interrupt_everywhere(broker: &Broker, prepare: impl Fn(&str) -> Project, chec
             return assert!(requests >= 2, "only {requests} requests");
         }
     }
+}
+
+#[test]
+fn a_change_is_recorded_over_a_new_connection_so_that_a_revert_removes_it() {
+    let broker = Broker::start(&[]);
+    let with_schedule = |name| {
+        let schedule = format!("[[queue.schedule]]\nname = '{name}'\nevery = '1d'\nbody = 'pay'\n");
+        Project::new(&format!("[[queue]]\nname = 'payouts'\n{schedule}"))
+    };
+    apply(&broker, &with_schedule("nightly"), &[]);
+
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("it has one").to_string();
+    let target = broker.address;
+    thread::spawn(move || {
+        // The first connection ends after the dry run and the change.
+        for (client, changes) in listener.incoming().zip([2, usize::MAX]) {
+            drop(pass(client.expect("the command connects"), target, changes));
+        }
+    });
+    apply(&broker, &with_schedule("renamed"), &["--broker", &address]);
+
+    apply(&broker, &with_schedule("nightly"), &[]);
+    let schedules = setup(&broker).into_keys().filter(|name| name.starts_with("schedule"));
+    assert_eq!(schedules.collect::<Vec<_>>(), ["schedule nightly of payouts"]);
 }
 
 const OLD: &str =
