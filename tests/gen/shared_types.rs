@@ -7,14 +7,17 @@ use crate::support::project::Project;
 const EMAIL: &str = "message Email { string from = 1; Address to = 2; }";
 const ADDRESS: &str = "message Address { string name = 1; string host = 2; }";
 
-/// For each language, the line with which the output `src/b` imports jobs.proto from `src/a`.
-const IMPORTS: [(&str, &str); 6] = [
+/// Lines with which the output `src/b` imports jobs.proto from `src/a`, if the build is set up so.
+const IMPORTS: [(&str, &str); 9] = [
     ("go", "files = { 'jobs.proto' = 'example.com/shop/src/a/jobs/v1;jobsv1' }"),
     ("go", "files = { '*' = 'example.com/shop/src/a/jobs/v1' }"),
     ("python", "files = { 'jobs.proto' = 'a' }"),
+    ("python", "files = { 'jobs.proto' = 'acme.types' }"),
     ("rust", "files = { 'jobs.proto' = 'crate::a' }"),
+    ("rust", "files = { 'jobs.proto' = '::acme_types' }"),
     ("rust", "extern_path = { '.jobs.v1' = 'crate::a::jobs::v1' }"),
     ("typescript", "files = { 'jobs.proto' = './src/a' }"),
+    ("typescript", "files = { 'jobs.proto' = '@acme/types' }"),
 ];
 
 /// Each queue has its own jobs.proto, which is a variation of that of `receipts`.
@@ -78,7 +81,7 @@ fn an_import_of_conflicting_types_is_refused_in_every_language() {
         for (queue, cause) in [("swapped", "jobs.v1.Email"), ("nested", "jobs.v1.Address")] {
             let project = project(lang, queue, line);
             let printed = project.exits_with(1, &broker.broker(), &[]);
-            contains_all(&printed, &["src/b imports jobs.proto from src/a", cause]);
+            contains_all(&printed, &["error: src/b", "jobs.proto from src/a", cause]);
             assert!(!project.path("src").exists(), "{lang}: nothing is written");
         }
     }
@@ -96,8 +99,21 @@ fn an_import_of_compatible_types_passes_with_a_warning_only_if_they_lack_a_field
             project(lang, queue, line).ok(&broker.broker(), &[]);
         }
         let printed = project(lang, "newer", line).exits_with(0, &broker.broker(), &[]);
-        contains_all(&printed, &["warning: src/b imports", "jobs.v1.Address lacks a member"]);
+        contains_all(&printed, &["warning: src/b", "jobs.v1.Address lacks a member"]);
     }
+}
+
+#[test]
+fn only_the_imported_types_must_agree() {
+    let broker = broker();
+    let line = "extern_path = { '.jobs.v1.Address' = 'crate::a::jobs::v1::Address' }";
+    project("rust", "swapped", line).ok(&broker.broker(), &[]);
+    project("rust", "nested", line).exits_with(1, &broker.broker(), &[]);
+
+    let line = "files = { 'jobs.proto' = './elsewhere' }";
+    let project = project("typescript", "swapped", line);
+    project.write("elsewhere/jobs_pb.ts", "");
+    project.ok(&broker.broker(), &[]);
 }
 
 #[test]

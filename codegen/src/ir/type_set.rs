@@ -91,17 +91,17 @@ impl TypeSet {
         &self.files
     }
 
-    /// Returns the worst difference that arises if the used types of `file` are replaced by those in
+    /// Returns the worst difference that arises if the used types `names` are replaced by those in
     /// the `offered` files of `provider`. The types of their fields are then replaced too.
     #[must_use]
     pub fn mismatch(
         &self,
-        file: &TypeFile,
+        names: &BTreeSet<String>,
         provider: &TypeSet,
         offered: &[&TypeFile],
     ) -> Option<Mismatch> {
         let mut replaced = BTreeSet::new();
-        for name in &file.used {
+        for name in names {
             if !offered.iter().any(|other| other.defined.contains(name)) {
                 return Some(Mismatch::Conflict(format!("it has no {name}")));
             }

@@ -70,7 +70,7 @@ fn import_advice(
         let is_same =
             |theirs: &&TypeFile| theirs.name == ours.name && theirs.package == ours.package;
         let theirs = provider.types().files().iter().find(is_same)?;
-        if importer.types().mismatch(ours, provider.types(), &[theirs]).is_some() {
+        if importer.types().mismatch(&ours.used, provider.types(), &[theirs]).is_some() {
             return None;
         }
     }

@@ -1,8 +1,11 @@
 //! Checks the types that one output imports from another, through `files`, `extern_path` or
 //! `go_package`. Code that this run does not generate cannot be checked.
+//!
+//! Only a Go import path or a relative folder says which output it means. Where a crate or a package
+//! leads depends on the user's build, so such an import must fit every output that has its types.
 
+use std::collections::BTreeSet;
 use std::mem::discriminant;
-use std::path::{Path, PathBuf};
 
 use qwerq_codegen::contract::Language;
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics};
@@ -36,88 +39,93 @@ fn has_imports(output: &Compiled<'_>) -> bool {
 
 fn check_pair(importer: &Compiled<'_>, provider: &Compiled<'_>, found: &mut Diagnostics) {
     for file in importer.types().files() {
-        let offered = imported_files(importer, file, provider);
-        if offered.is_empty() {
+        let Some(Import { types, offered, is_certain }) = import(importer, file, provider) else {
             continue;
-        }
-
+        };
         let ours = importer.target.out.display();
         let theirs = provider.target.out.display();
-        let import = format!("{ours} imports {} from {theirs}", file.name);
-        match importer.types().mismatch(file, provider.types(), &offered) {
+        let verb = if is_certain { "imports" } else { "may import" };
+        let import = format!("{ours} {verb} {} from {theirs}", file.name);
+        match importer.types().mismatch(&types, provider.types(), &offered) {
             None => {}
             Some(Mismatch::Older(what)) => found.push(
                 Diagnostic::warning(format!("{import}, which has another version: {what}"))
                     .help("register the queues of both outputs from the same .proto source"),
             ),
-            Some(Mismatch::Conflict(what)) => found.push(
-                Diagnostic::error(format!("{import}, which has other types: {what}")).help(format!(
+            Some(Mismatch::Conflict(what)) => {
+                let mut help = format!(
                     "values would be sent in the wrong fields; remove the setting that imports it \
                      from the [[output]] of {ours}"
-                )),
-            ),
+                );
+                if !is_certain {
+                    help += ". If it leads to other code, move that [[output]] to a qwerq.toml of its own";
+                }
+                let error = Diagnostic::error(format!("{import}, which has other types: {what}"));
+                found.push(error.help(help));
+            }
         }
     }
 }
 
-/// Returns the files of `provider` whose code `importer` imports instead of generating `file`.
-fn imported_files<'p>(
+/// The types of one file that an output takes from another, instead of generating them.
+struct Import<'p> {
+    types: BTreeSet<String>,
+    /// The provider's files in which the importer looks for them.
+    offered: Vec<&'p TypeFile>,
+    /// Whether the import is known to lead to the provider.
+    is_certain: bool,
+}
+
+/// Returns what `importer` may take from `provider` instead of generating `file`.
+fn import<'p>(
     importer: &Compiled<'_>,
     file: &TypeFile,
     provider: &'p Compiled<'_>,
-) -> Vec<&'p TypeFile> {
+) -> Option<Import<'p>> {
     let settings = &importer.target.settings;
     let mapped = |files| file_map::lookup(files, &file.name).map(|(_, location)| location);
-    let out = paths::absolute(&provider.target.out);
-    let theirs = provider.types().files().iter();
+    let theirs = provider.types().files();
+    let certain = |is_offered: &dyn Fn(&TypeFile) -> bool| {
+        let offered: Vec<_> = theirs.iter().filter(|other| is_offered(other)).collect();
+        let types = file.used.clone();
+        (!offered.is_empty()).then_some(Import { types, offered, is_certain: true })
+    };
+    let possible = |is_imported: &dyn Fn(&str) -> bool| {
+        let is_defined = |name: &String| theirs.iter().any(|other| other.defined.contains(name));
+        let mut types = file.used.clone();
+        types.retain(|name| is_imported(name) && is_defined(name));
+        Some(Import { types, offered: theirs.iter().collect(), is_certain: false })
+    };
 
-    let is_provider = match &importer.target.language {
+    match &importer.target.language {
         Language::Go(_) => {
-            let Some(path) = importer.generated.registered.imports.get(&file.name) else {
-                return Vec::new();
-            };
+            let path = importer.generated.registered.imports.get(&file.name)?;
             let packages = &provider.generated.registered.files;
-            let is_in_package = |other: &&TypeFile| {
+            certain(&|other| {
                 packages.get(&other.name).and_then(|it| it.split(';').next()) == Some(path)
-            };
-            return theirs.filter(is_in_package).collect();
+            })
+        }
+        Language::TypeScript(options) => {
+            let folder = mapped(&options.files)?;
+            if !folder.starts_with('.') {
+                return possible(&|_| true);
+            }
+            let module = paths::absolute(&importer.target.out.join(folder))
+                .join(file.name.strip_suffix(".proto").unwrap_or(&file.name));
+            let out = paths::absolute(&provider.target.out);
+            certain(&|other| out.join(&other.path) == module)
+        }
+        Language::Python(_) | Language::Rust if mapped(&settings.files).is_some() => {
+            possible(&|_| true)
         }
         Language::Rust => {
-            let extern_paths = settings.extern_path.iter().filter(|(key, _)| has_type(file, key));
-            let mut roots = extern_paths.map(|(_, root)| &**root).chain(mapped(&settings.files));
-            let is_provider = roots.any(|root| is_in_module(root, &importer.target.out, &out));
-            return theirs.filter(|_| is_provider).collect();
+            possible(&|name| settings.extern_path.iter().any(|(key, _)| covers(key, name)))
         }
-        Language::Python(_) => mapped(&settings.files)
-            .is_some_and(|package| !package.is_empty() && out.ends_with(package.replace('.', "/"))),
-        Language::TypeScript(options) => mapped(&options.files).is_some_and(|folder| {
-            folder.starts_with('.') && paths::absolute(&importer.target.out.join(folder)) == out
-        }),
-        Language::Java(_) | Language::Proto(_) => false,
-    };
-    let module = file.name.strip_suffix(".proto").unwrap_or(&file.name);
-    theirs.filter(|other| is_provider && other.path == module).collect()
+        Language::Python(_) | Language::Java(_) | Language::Proto(_) => None,
+    }
 }
 
-/// Returns whether a key of `extern_path`, such as `.shop.v1`, covers a used type of the file.
-fn has_type(file: &TypeFile, key: &str) -> bool {
-    let prefix = format!("{key}.");
-    file.used.iter().any(|name| format!(".{name}.").starts_with(&prefix))
-}
-
-/// Returns whether a Rust path, as code in the folder `from` writes it, leads into the module in the
-/// absolute folder `out`. A crate is assumed to have the name of its folder.
-fn is_in_module(path: &str, from: &Path, out: &Path) -> bool {
-    let Some(sources) = out.ancestors().find(|folder| folder.ends_with("src")) else {
-        return false;
-    };
-    let mut segments = path.trim_start_matches("::").split("::");
-    let is_in_crate = match segments.next() {
-        Some("crate") => paths::absolute(from).starts_with(sources),
-        name => {
-            let folder = sources.parent().and_then(Path::file_name).unwrap_or_default();
-            name == Some(&folder.to_string_lossy().replace('-', "_"))
-        }
-    };
-    is_in_crate && sources.join(segments.collect::<PathBuf>()).starts_with(out)
+/// Returns whether a key of `extern_path`, such as `.shop.v1`, covers the type with this full name.
+fn covers(key: &str, name: &str) -> bool {
+    format!(".{name}.").starts_with(&format!("{key}."))
 }
