@@ -53,8 +53,9 @@ fn a_folder_with_sources_or_settings_of_the_user_keeps_the_projects_formatting()
     let project = project(QUEUE);
     let is_skipped = || FORMATTER_FILES.map(|name| project.path(name).exists());
     project.write("out/index.d.ts", "");
+    project.write("out/index.js", "");
     project.write("out/README.md", "");
-    for own in ["out/helpers/retry.ts", "out/prettier.config.js"] {
+    for own in ["out/helpers/retry.ts", "out/env.d.ts", "out/App.vue", "out/prettier.config.js"] {
         generate(&project, "typescript");
         assert_eq!(is_skipped(), [true; 2]);
 

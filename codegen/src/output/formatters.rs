@@ -19,11 +19,18 @@ const FILES: [(&str, &str, &str); 2] = [
 /// How the names of all configuration files of the two formatters begin.
 const CONFIGURATIONS: [&str; 4] = [".oxfmtrc", ".prettierrc", "oxfmt.config", "prettier.config"];
 
+/// How the names of source files end. `.d.ts` must precede `.ts`.
+const SOURCE_SUFFIXES: [&str; 13] = [
+    ".d.ts", ".ts", ".tsx", ".mts", ".cts", ".js", ".jsx", ".mjs", ".cjs", ".vue", ".svelte",
+    ".astro", ".css",
+];
+
 /// Writes the configuration files, or removes them if they no longer apply. [`Output::check`]
 /// ignores them.
 pub(super) fn configure(output: &Output, folder: &Path) -> Result<(), OutputError> {
     let sources = output.files.iter().map(|file| folder.join(&file.path));
-    let generated: BTreeSet<PathBuf> = sources.filter(|path| is_typescript(path)).collect();
+    let generated: BTreeSet<PathBuf> =
+        sources.filter(|path| path.extension().is_some_and(|it| it == "ts")).collect();
     let is_wanted = !generated.is_empty() && !has_own_files(folder, &generated);
 
     for (name, comment, settings) in FILES {
@@ -43,13 +50,14 @@ pub(super) fn configure(output: &Output, folder: &Path) -> Result<(), OutputErro
     Ok(())
 }
 
-fn is_typescript(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let has_suffix = |suffix| name.ends_with(suffix);
-    [".ts", ".tsx", ".mts", ".cts"].into_iter().any(has_suffix) && !name.contains(".d.")
+/// If `path` is a source file, returns the TypeScript file that it is, or that `tsc` compiles to it.
+fn typescript_of(path: &Path) -> Option<PathBuf> {
+    let name = path.file_name()?.to_str()?;
+    let stem = SOURCE_SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix))?;
+    Some(path.with_file_name(format!("{stem}.ts")))
 }
 
-/// Returns whether the user has TypeScript sources or a formatter's configuration in or below `dir`.
+/// Returns whether the user has sources or a formatter's configuration in or below `dir`.
 fn has_own_files(dir: &Path, generated: &BTreeSet<PathBuf>) -> bool {
     // Skip folders that cannot be listed.
     fs::read_dir(dir).into_iter().flatten().flatten().any(|entry| {
@@ -60,9 +68,8 @@ fn has_own_files(dir: &Path, generated: &BTreeSet<PathBuf>) -> bool {
             return !is_skipped && has_own_files(&path, generated);
         }
 
-        let matters = is_typescript(&path) || CONFIGURATIONS.iter().any(|it| name.starts_with(it));
-        matters
-            && !generated.contains(&path)
+        let is_own_source = typescript_of(&path).is_some_and(|it| !generated.contains(&it));
+        (is_own_source || CONFIGURATIONS.iter().any(|it| name.starts_with(it)))
             && !read(&path).is_ok_and(|text| text.is_some_and(|text| is_ours(&text)))
     })
 }
