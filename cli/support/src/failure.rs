@@ -187,7 +187,16 @@ impl Failure {
 
     /// The text that `main` prints: `error: cause`, then indented context, then the next step.
     pub fn report(&self) -> String {
-        let mut text = format!("error: {}\n", printable::line(&self.cause));
+        self.report_as("error")
+    }
+
+    /// Like [`Failure::report`], for a command that goes on in spite of the failure.
+    pub fn warning(&self) -> String {
+        self.report_as("warning")
+    }
+
+    fn report_as(&self, severity: &str) -> String {
+        let mut text = format!("{severity}: {}\n", printable::line(&self.cause));
         for line in &self.context {
             text.push_str(&format!("  {line}\n"));
         }

@@ -231,7 +231,7 @@ impl Drift {
 /// because the committed contracts are what running programs were built from.
 pub(crate) fn warn_of_drift(path: &Path) {
     if let Err(failure) = Drift::find(path, Tables::WithModels).and_then(Drift::check) {
-        output::note_lines(failure.report().replacen("error", "warning", 1));
+        output::note_lines(failure.warning());
     }
 }
 

@@ -256,7 +256,7 @@ fn generate(args: &RunArgs) -> Result<(), Failure> {
         (false, false) => {
             emission.write(&mut locks, Output::stdout())?;
             if let Err(failure) = emission.check_lock_copies() {
-                output::note_lines(failure.report().replacen("error", "warning", 1));
+                output::note_lines(failure.warning());
             }
             Ok(())
         }
