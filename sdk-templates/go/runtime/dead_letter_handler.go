@@ -27,13 +27,15 @@ func (c *Client) DeadLetterHandler(queue string, handler func(context.Context, *
 }
 
 // DeadLetterHandler is like [Client.DeadLetterHandler] but decodes the dead letters. Those that
-// cannot be decoded are logged and skipped. One that this contract version would misread has a nil
-// Body; see [TypedDeadLetter.BodyErr].
+// cannot be decoded are logged and skipped. One that this contract version would misread fails with
+// [ErrSchemaIncompatible] and is retried; [Client.DeadLetterHandler] gets its payload.
 func (q *Queue[M]) DeadLetterHandler(handler func(context.Context, *TypedDeadLetter[M]) error, options ...ConsumeOption) Handler {
 	options, _ = q.declare(options)
 	untyped := func(ctx context.Context, letter *DeadLetter) error {
 		if letter.unreadable {
-			return handler(ctx, &TypedDeadLetter[M]{DeadLetter: letter})
+			// The getters of a nil Body would return zero values, so the handler must not run.
+			return Fail(ErrSchemaIncompatible, "the dead letter has another contract version, which this one would misread; "+
+				"use a handler of that version, or Client.DeadLetterHandler")
 		}
 		body, err := decode[M](letter.Payload)
 		if err != nil {

@@ -170,19 +170,8 @@ func (l *DeadLetter) readFailure() {
 // TypedDeadLetter is a [DeadLetter] with its decoded payload.
 type TypedDeadLetter[M proto.Message] struct {
 	*DeadLetter
-	// Body is the decoded payload. In a dead letter handler, it is nil if
-	// [TypedDeadLetter.BodyErr] returns an error.
+	// Body is the decoded payload.
 	Body M
-}
-
-// BodyErr returns an error if a dead letter handler got no Body, because its contract version would
-// misread the payload. Check it before using Body, whose getters would return zero values.
-func (l *TypedDeadLetter[M]) BodyErr() error {
-	if l.DeadLetter == nil || !l.unreadable {
-		return nil
-	}
-	return Fail(ErrSchemaIncompatible, "the dead letter has another contract version, which this one would misread; "+
-		"read Payload instead, or use a handler of that version")
 }
 
 // DeadLetters yields the queue's matching dead letters, oldest first. A dead letter that cannot be

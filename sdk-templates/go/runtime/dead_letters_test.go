@@ -3,6 +3,7 @@ package qwerq
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -65,7 +66,7 @@ func TestRedrivingGoesOnUntilAllIsDone(t *testing.T) {
 	}
 }
 
-func TestAnUnreadableDeadLetterReachesItsHandlerWithoutABody(t *testing.T) {
+func TestAnUnreadableDeadLetterFailsBeforeItsTypedHandler(t *testing.T) {
 	c, p := newScripted(t).dial()
 	queue := NewQueue[*wrapperspb.StringValue](c, &Contract{Queue: "names", MessageType: "google.protobuf.StringValue"})
 	letters := make(chan *TypedDeadLetter[*wrapperspb.StringValue], 2)
@@ -79,13 +80,14 @@ func TestAnUnreadableDeadLetterReachesItsHandlerWithoutABody(t *testing.T) {
 	payload := []byte("\n\x03Ada")
 	p.send(opMessage, 0, &wireDeliver{Subscription: p.opens("default").Subscription, Messages: []*wireDelivered{
 		{LeaseID: leaseID(1), LeaseMS: 30_000, Payload: payload, Unreadable: true},
-		{LeaseID: leaseID(2), LeaseMS: 30_000, Payload: payload},
+		{LeaseID: leaseID(2), LeaseMS: 30_000, Payload: []byte("\n\x03Bob")},
 	}})
-	if letter := <-letters; letter.Body != nil || !errors.Is(letter.BodyErr(), ErrSchemaIncompatible) || string(letter.Payload) != string(payload) {
-		t.Errorf("%+v %v", letter, letter.BodyErr())
+	var failed wireSettle
+	if p.expect(opNack, &failed); failed.LeaseIDs[0][0] != 1 || !strings.Contains(failed.Reason, "schema-incompatible") {
+		t.Errorf("%+v", failed)
 	}
-	if letter := <-letters; letter.Body.GetValue() != "Ada" || letter.BodyErr() != nil {
-		t.Errorf("%+v %v", letter, letter.BodyErr())
+	if letter := <-letters; letter.Body.GetValue() != "Bob" {
+		t.Errorf("%+v", letter)
 	}
 	stop()
 	if err := <-ended; err != nil {
