@@ -68,6 +68,25 @@ fn a_misspelled_key_an_emptied_oneof_and_a_strict_queue_are_refused() {
 }
 
 #[test]
+fn a_key_beside_an_unset_oneof_is_refused_unless_the_history_shows_that_it_was_no_member() {
+    let cash = json!({"payment": {"cash": true}});
+    let broker = Broker::start(&[]);
+    register(&broker, "orders", FIELDS, &[]);
+    check(&broker, &cash, Some("no member of its oneof `kind`"));
+
+    let broker = Broker::start(&[]);
+    let renamed = FIELDS.replace(r#"reserved "cash"; oneof kind {"#, "oneof way { bool cash = 2;");
+    register(&broker, "orders", &renamed, &[]);
+    register(&broker, "orders", FIELDS, &["--force"]);
+    check(&broker, &cash, Some("no member of its oneof `kind`"));
+
+    let broker = Broker::start(&[]);
+    register(&broker, "orders", &FIELDS.replace(r#"reserved "cash";"#, "bool cash = 2;"), &[]);
+    register(&broker, "orders", FIELDS, &["--force"]);
+    check(&broker, &cash, None);
+}
+
+#[test]
 fn a_removed_field_is_ignored_under_its_json_name_and_beside_an_unset_oneof() {
     let broker = Broker::start(&[]);
     let kind = "oneof kind { string card = 3; }";

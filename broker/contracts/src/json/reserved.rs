@@ -5,7 +5,7 @@
 use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
 
-use prost_reflect::{Kind, MessageDescriptor};
+use prost_reflect::{Kind, MessageDescriptor, OneofDescriptor};
 use qwerq_proto::wire::RemovedField;
 
 use super::decode::any_type;
@@ -74,10 +74,10 @@ fn remove_from(
 
     // Without the member of a oneof, the message would be an event of no kind.
     for (key, _) in removed.iter().filter(|(_, value)| is_complete && *value != Json::Null) {
-        if let Some(&oneof) = reserved.as_ref().and_then(|keys| keys.get(key))
-            && message.oneofs().any(|it| it.name() == oneof)
-            && !set_oneofs.contains(oneof)
-        {
+        let former = reserved.as_ref().and_then(|keys| *keys.get(key)?);
+        let mut suspects = possible_oneofs(message, former).into_iter();
+        if let Some(unset) = suspects.find(|it| !set_oneofs.contains(it.name())) {
+            let oneof = unset.name();
             return Err(JsonError::new(format!(
                 "{} has removed this field, and no member of its oneof `{oneof}` is set; leave the \
                  key out, or set a member",
@@ -87,6 +87,22 @@ fn remove_from(
         }
     }
     Ok(())
+}
+
+/// Returns the oneofs of which a removed field may have been a member. That is any of them, unless
+/// the history knows better.
+fn possible_oneofs(
+    message: &MessageDescriptor,
+    former: Option<&RemovedField>,
+) -> Vec<OneofDescriptor> {
+    if former.is_some_and(|former| former.oneof.is_empty()) {
+        return Vec::new();
+    }
+    let oneofs = message.oneofs().filter(|it| !it.is_synthetic());
+    match message.oneofs().find(|it| former.is_some_and(|former| former.oneof == it.name())) {
+        Some(own) => vec![own],
+        None => oneofs.collect(),
+    }
 }
 
 fn remove_inside(field: &Field, value: &mut Json, history: &History<'_>) -> Result<(), JsonError> {
@@ -111,22 +127,22 @@ fn remove_inside(field: &Field, value: &mut Json, history: &History<'_>) -> Resu
     Ok(())
 }
 
-/// Returns each key of the reserved fields, with the name of the field's oneof or an empty string.
+/// Returns each key of the reserved fields, with the field if an earlier version has it.
 fn reserved_keys<'a>(
     message: &MessageDescriptor,
     history: &'a History<'_>,
-) -> HashMap<String, &'a str> {
+) -> HashMap<String, Option<&'a RemovedField>> {
     let mut keys = HashMap::new();
     for name in message.reserved_names() {
         let all = history.fields.get_or_init(history.look_up).iter();
-        let mut oneof = "";
+        let mut known = None;
         for former in all.filter(|it| it.name == name && it.message == message.full_name()) {
-            oneof = &former.oneof;
+            known = Some(former);
             if !former.json_name.is_empty() {
-                keys.insert(former.json_name.clone(), oneof);
+                keys.insert(former.json_name.clone(), known);
             }
         }
-        keys.extend([(name.to_owned(), oneof), (default_json_name(name), oneof)]);
+        keys.extend([(name.to_owned(), known), (default_json_name(name), known)]);
     }
     keys
 }

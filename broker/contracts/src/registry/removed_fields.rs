@@ -13,8 +13,7 @@ const VERSIONS_MAX: usize = 100;
 const FIELDS_MAX: usize = 1_000;
 
 impl QueueContract {
-    /// Returns the fields that the version `number` has removed, if they had a `json_name` or were
-    /// members of a oneof.
+    /// Returns the fields that the version `number` has removed.
     #[must_use]
     pub fn removed_fields(&self, number: u32) -> Vec<wire::RemovedField> {
         let Some(now) = self.version(number).map(|it| it.contract.tables()) else {
@@ -35,7 +34,7 @@ impl QueueContract {
                     let json_name = old.declarations.chosen_json_name(index);
                     let oneof = field.oneof.and_then(|it| old.declarations.oneof_name(message, it));
                     let name = old.field_name(field);
-                    if json_name.or(oneof).is_some() && now.field_named(kept, name).is_none() {
+                    if now.field_named(kept, name).is_none() {
                         removed
                             .entry((old.message_name(message), name, json_name))
                             .or_insert(oneof);
