@@ -1022,7 +1022,7 @@ pub struct SchemaResponse {
     /// With `compatibility_for`: the harms of a change that was forced or only checked.
     #[prost(message, repeated, tag = "15")]
     pub harms: ::prost::alloc::vec::Vec<Harm>,
-    /// In the reply to SCHEMA_GET: the removed fields whose JSON key the version itself does not explain.
+    /// In the reply to SCHEMA_GET: the fields that the version has removed, which explain their JSON keys.
     #[prost(message, repeated, tag = "16")]
     pub removed_fields: ::prost::alloc::vec::Vec<RemovedField>,
     /// SCHEMA_GET with `digests_only`: the SHA-256 hash of each file of the descriptor set, in order.
@@ -1045,7 +1045,7 @@ pub struct SourceDigest {
     #[prost(bytes = "bytes", tag = "2")]
     pub digest: ::prost::bytes::Bytes,
 }
-/// A field that an earlier version had, with a `json_name` or in a oneof.
+/// A field that an earlier version had.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovedField {
     /// The full name of its message type.
@@ -1455,9 +1455,9 @@ pub struct QueueCopy {
     /// The queue to copy. It needs `look`.
     #[prost(string, tag = "2")]
     pub origin: ::prost::alloc::string::String,
-    /// A new copy gets no groups. Otherwise it gets those of the origin, with their filters and options.
+    /// A new copy gets the groups of the origin, with their filters and options.
     #[prost(bool, tag = "3")]
-    pub without_groups: bool,
+    pub with_groups: bool,
 }
 /// QUEUE_UPDATE: changes options of a queue. Stored messages keep their time to live, their delay and the time of their next attempt.
 #[derive(Eq, Hash)]

@@ -17,7 +17,7 @@ const TIP: &str = "int64 tip = 2;\n";
 
 fn try_copy(raw: &mut Raw, origin: &str, name: &str) -> Result<(), wire::Error> {
     let request =
-        wire::QueueCopy { name: name.to_owned(), origin: origin.to_owned(), without_groups: false };
+        wire::QueueCopy { name: name.to_owned(), origin: origin.to_owned(), with_groups: true };
     raw.send(Opcode::QueueCopy, Some(1), &request);
     let frame = raw.next().expect("the connection is open");
     if frame.opcode == Opcode::Done as u8 {
@@ -228,7 +228,7 @@ fn a_new_copy_has_the_groups_and_filters_of_its_origin_unless_the_request_says_o
     run_ok(&broker, &words("group create tips -q orders --where tip>0"));
     copy(&broker, "acme");
     let (name, origin) = ("bare".to_owned(), "orders".to_owned());
-    let request = wire::QueueCopy { name, origin, without_groups: true };
+    let request = wire::QueueCopy { name, origin, with_groups: false };
     Raw::hello(broker.address).ask::<wire::Done>(Opcode::QueueCopy, &request, Opcode::Done);
     run_ok(&broker, &words("group create later -q orders"));
     copy(&broker, "acme");

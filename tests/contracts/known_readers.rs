@@ -75,11 +75,8 @@ fn removing_a_field_that_is_read_needs_force_under_every_rule() {
 fn a_reader_of_a_copy_counts_until_its_next_build_runs() {
     let broker = Broker::start(&[]);
     register(&broker, "orders", TOTAL, &[]);
-    let request = wire::QueueCopy {
-        name: "acme".to_owned(),
-        origin: "orders".to_owned(),
-        without_groups: false,
-    };
+    let request =
+        wire::QueueCopy { name: "acme".to_owned(), origin: "orders".to_owned(), with_groups: true };
     Raw::hello(broker.address).ask::<wire::Done>(Opcode::QueueCopy, &request, Opcode::Done);
     drop(billing(&broker, "acme", None));
     until("the broker notices", || {

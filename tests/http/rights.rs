@@ -161,7 +161,7 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::QueueCopy => raw.send(
             opcode,
             id,
-            &wire::QueueCopy { name: queue.clone(), origin: queue, without_groups: false },
+            &wire::QueueCopy { name: queue.clone(), origin: queue, with_groups: true },
         ),
         Opcode::QueueUpdate => raw.send(
             opcode,

@@ -45,19 +45,19 @@ func (k *Contract) named(name string) *Contract {
 // active contract version, or fails with [ErrSchemaIncompatible]. If it has another mode, the error
 // is [ErrQueueExists].
 func (q *Queue[M]) CreateNamed(ctx context.Context, name string) error {
-	return q.client.createNamed(ctx, &wireQueueCopy{Name: name, Origin: q.Name()})
+	return q.client.createNamed(ctx, &wireQueueCopy{Name: name, Origin: q.Name(), WithGroups: true})
 }
 
 // CreateNamedWithoutGroups is like [Queue.CreateNamed], but a new queue gets no groups.
 func (q *Queue[M]) CreateNamedWithoutGroups(ctx context.Context, name string) error {
-	return q.client.createNamed(ctx, &wireQueueCopy{Name: name, Origin: q.Name(), WithoutGroups: true})
+	return q.client.createNamed(ctx, &wireQueueCopy{Name: name, Origin: q.Name()})
 }
 
 // CreateNamed creates the queue called name with the options and the contract that s has on the
 // broker, which then validates its requests and replies. It is safe to call at every startup. See
 // [Queue.CreateNamed] for the errors.
 func (s *Service[Req, Rep]) CreateNamed(ctx context.Context, name string) error {
-	return s.client.createNamed(ctx, &wireQueueCopy{Name: name, Origin: s.Name()})
+	return s.client.createNamed(ctx, &wireQueueCopy{Name: name, Origin: s.Name(), WithGroups: true})
 }
 
 func (c *Client) createNamed(ctx context.Context, request *wireQueueCopy) error {

@@ -552,9 +552,9 @@ type wireQueueCreate struct {
 }
 
 type wireQueueCopy struct {
-	Name          string `wire:"1,name"`
-	Origin        string `wire:"2,origin"`
-	WithoutGroups bool   `wire:"3,without_groups"`
+	Name       string `wire:"1,name"`
+	Origin     string `wire:"2,origin"`
+	WithGroups bool   `wire:"3,with_groups"`
 }
 
 type wireQueueUpdate struct {

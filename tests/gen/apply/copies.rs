@@ -35,11 +35,8 @@ fn broker_with_copy() -> (Broker, Raw) {
         ..wire::Hello::default()
     };
     raw.ask::<wire::HelloAck>(Opcode::Hello, &hello, Opcode::HelloAck);
-    let request = wire::QueueCopy {
-        name: "acme".to_owned(),
-        origin: "orders".to_owned(),
-        without_groups: false,
-    };
+    let request =
+        wire::QueueCopy { name: "acme".to_owned(), origin: "orders".to_owned(), with_groups: true };
     raw.ask::<wire::Done>(Opcode::QueueCopy, &request, Opcode::Done);
     (broker, raw)
 }

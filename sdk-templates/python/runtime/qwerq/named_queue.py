@@ -8,5 +8,5 @@ __all__ = ["create_named"]
 
 async def create_named(admin: Admin, declared: str, name: str, *, groups: bool = True) -> None:
     """Creates queue `name` like queue `declared`; see `Queue.create_named`."""
-    request = wire.QueueCopy(name, declared, without_groups=not groups)
+    request = wire.QueueCopy(name, declared, with_groups=groups)
     await admin.ask(opcode.QUEUE_COPY, request, opcode.DONE, wire.Done, repeats=True)

@@ -421,7 +421,7 @@ class QueueCreate:
 class QueueCopy:
     name: str = ""
     origin: str = ""
-    without_groups: bool = False
+    with_groups: bool = False
 
 
 @dataclass

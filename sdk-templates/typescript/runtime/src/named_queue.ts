@@ -11,6 +11,6 @@ export async function createNamed(
   name: string,
   groups = true,
 ): Promise<void> {
-  const request = { name, origin: declared, withoutGroups: !groups };
+  const request = { name, origin: declared, withGroups: groups };
   await client.request(Opcode.QueueCopy, QueueCopySchema, request, Opcode.Done, DoneSchema, true);
 }

@@ -10,7 +10,7 @@ export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
 PublishItem payloadL headersK*.Header orderingKeyI ttlMsD7? laneI9 priorityM?
 Done droppedD? removedD? repeatedD?
 QueueOptions modeI? visibilityTimeoutMsD? maxDeliveriesM? onFailureI? retryBackoffFirstMsD? retryBackoffMaxMsD? schemaModeI? onInvalidI? compatibilityI? maxMessagesD? maxBytesD? maxAgeMsD? onFullI? dedupWindowMsD? dedupMaxKeysD? messageTtlMsD? onExpiryI? delayMsD? maxMessageBytesD? groupExpiryMsD? maxUnsettledD? laneByI? laneMaxMessagesD? maxInFlightD? rateI? laneMaxInFlightD? laneRateI? rulesI? groupsI? deadLetterQueueI? onUnmatchedI? keepFinishedMsD? keepFinishedBytesD? findByI? burstM? laneBurstM? onIncompatibleI38? uniqueUntilI?
-QueueCopy nameI originI withoutGroupsH
+QueueCopy nameI originI withGroupsH
 QueueName nameI
 QueueInfo optionsK2.QueueOptions depthD readyD5 delayedD backingOffD inFlightD
 Control queueI groupI laneI? pauseK.PauseFor|change resumeH|change
@@ -94,7 +94,7 @@ export const QueueOptionsSchema: GenMessage<QueueOptions> = /*@__PURE__*/ messag
 export type QueueCopy = Message<"qwerq.v1.QueueCopy"> & {
   name: string;
   origin: string;
-  withoutGroups: boolean;
+  withGroups: boolean;
 };
 export const QueueCopySchema: GenMessage<QueueCopy> = /*@__PURE__*/ messageDesc(file_qwerq_v1_wire, 4);
 

@@ -65,7 +65,7 @@ impl Committer<'_> {
     ) -> Handled<wire::Done> {
         // The batch may create one of the two queues.
         self.commit()?;
-        let wire::QueueCopy { name, origin, without_groups } = request;
+        let wire::QueueCopy { name, origin, with_groups } = request;
         let active = self.deps().registry.get(origin).and_then(|it| it.active().cloned());
         check_new_queue(name)?;
         let planner = self.planner();
@@ -91,7 +91,7 @@ impl Committer<'_> {
             None => {
                 let mut after = Definition::new(name, options.clone());
                 let before = after.clone();
-                if !without_groups {
+                if *with_groups {
                     for group in origin.groups().values() {
                         after.groups.insert(group.name.clone(), settings_of(origin, group));
                     }

@@ -42,7 +42,7 @@ impl<M> Queue<M> {
     /// See [`Queue::create_named`].
     pub async fn create_named_without_groups(&self, name: &str) -> Result<(), Error> {
         let origin = self.queue_name().to_owned();
-        let request = wire::QueueCopy { name: name.to_owned(), origin, without_groups: true };
+        let request = wire::QueueCopy { name: name.to_owned(), origin, with_groups: false };
         self.publisher.client().ask(op::QueueCopy, &request).await.map(drop)
     }
 
@@ -54,10 +54,7 @@ impl<M> Queue<M> {
 
 /// Creates queue `name` like queue `declared`; see [`Queue::create_named`].
 pub(crate) async fn create_named(client: &Client, declared: &str, name: &str) -> Result<(), Error> {
-    let request = wire::QueueCopy {
-        name: name.to_owned(),
-        origin: declared.to_owned(),
-        without_groups: false,
-    };
+    let request =
+        wire::QueueCopy { name: name.to_owned(), origin: declared.to_owned(), with_groups: true };
     client.ask(op::QueueCopy, &request).await.map(drop)
 }
