@@ -52,7 +52,8 @@ impl Check<'_> {
                 (!is_harmless).then(|| {
                     format!(
                         "group {group} has left the file, but collects the messages of {queue} \
-                         until you run `qwer-q group delete {group} -q {queue}`"
+                         until it is deleted; {}",
+                        advice(&format!("run `qwer-q group delete {group} -q {queue}`"))
                     )
                 })
             } else {
