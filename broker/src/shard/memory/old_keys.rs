@@ -57,7 +57,7 @@ impl Shard {
         let ample = self.memory.limit.map_or(OLD_KEYS_BYTES, |it| it / 100 * OLD_KEYS_PERCENT);
         let room = match &self.memory.account {
             // Their text is on the disk.
-            _ if self.is_nearly_full_despite_eviction() => 0,
+            _ if self.is_nearly_full_without_history() => 0,
             Some(account) => {
                 let others = account.used().saturating_sub(self.state.old_key_bytes());
                 (account.limit() / 100 * MEMORY_WARNING_PERCENT).saturating_sub(others)
@@ -144,13 +144,26 @@ mod tests {
         }
 
         // Such a disk is nearly full with less than 32 MiB free, and has enough room with 40 MiB.
-        let mut evicts_with = |free_mib: u64| {
+        let evicts_with = |stepped: &mut Stepped, free_mib: u64| {
             stepped.shard.space.room.disk_bytes = 64 << 20;
             stepped.shard.space.room.disk_free = free_mib << 20;
             stepped.shard.key_check_due().is_some()
         };
-        assert!(!evicts_with(31), "the history covers the shortage");
-        assert!(evicts_with(10));
+        let room = stepped.shard.space.room;
+        assert!(!evicts_with(&mut stepped, 31), "the history covers the shortage");
+        assert!(evicts_with(&mut stepped, 10));
+
+        stepped.shard.space.room = room;
+        let replay = wire::GroupRequest {
+            queue: "events".to_owned(),
+            group: "replay".to_owned(),
+            start_at: Some(wire::StartAt { at: Some(wire::start_at::At::Beginning(true)) }),
+            ..wire::GroupRequest::default()
+        };
+        stepped.send(Command::operation(CLIENT, Operation::GroupCreate(replay)));
+        while stepped.turn() {}
+        assert_eq!(stepped.shard.state.largest_history().map(|(_, bytes)| bytes), None);
+        assert!(!evicts_with(&mut stepped, 31), "the replayed stream is refused instead");
     }
 
     #[tokio::test]

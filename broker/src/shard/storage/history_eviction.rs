@@ -70,10 +70,16 @@ impl HistoryEviction {
 }
 
 impl Shard {
-    /// Returns whether the disk is nearly full, and stays so even if all history is deleted.
-    pub(in crate::shard) fn is_nearly_full_despite_eviction(&self) -> bool {
-        let evictable = || self.state.queues().map(Queue::evictable_bytes).sum::<u64>();
-        self.space.room.is_nearly_low() && evictable() < self.expected_room().missing_room()
+    /// Returns whether the disk is nearly full, and would stay so without the history of all streams.
+    pub(in crate::shard) fn is_nearly_full_without_history(&self) -> bool {
+        let replayed = |stream: &Queue| stream.replayed_history().map_or(0, |(_, bytes)| bytes);
+        self.is_nearly_full_without(|stream| stream.evictable_bytes() + replayed(stream))
+    }
+
+    /// Returns whether the disk is nearly full, and would stay so if each queue freed these bytes.
+    fn is_nearly_full_without(&self, bytes: impl Fn(&Queue) -> u64) -> bool {
+        self.space.room.is_nearly_low()
+            && self.state.queues().map(bytes).sum::<u64>() < self.expected_room().missing_room()
     }
 
     /// Refuses a publish to a stream whose history would have to give way, but is being replayed.
@@ -86,7 +92,7 @@ impl Shard {
         if self.space.room.is_nearly_low()
             && let Some((group, bytes)) = stream.replayed_history()
             && bytes >= self.expected_room().missing_room()
-            && self.is_nearly_full_despite_eviction()
+            && self.is_nearly_full_without(Queue::evictable_bytes)
         {
             let (group, queue) = (&group.name, &stream.name);
             let text = format!(
