@@ -117,6 +117,24 @@ fn only_the_imported_types_must_agree() {
 }
 
 #[test]
+fn an_output_is_not_compared_if_the_import_names_another_or_it_generates_no_such_type() {
+    let broker = broker();
+    for (lang, named, elsewhere) in [("python", "a", "acme"), ("rust", "crate::a", "::acme")] {
+        let third = format!("[[output]]\nlang = '{lang}'\nout = 'src/c'\nqueues = ['swapped']");
+        let files = |location: &str| format!("files = {{ 'jobs.proto' = '{location}' }}");
+        project(lang, "same", &format!("{}\n{third}", files(named))).ok(&broker.broker(), &[]);
+
+        let ambiguous = project(lang, "same", &format!("{}\n{third}", files(elsewhere)));
+        let printed = ambiguous.exits_with(1, &broker.broker(), &[]);
+        contains_all(&printed, &["src/b may import jobs.proto from src/c"]);
+
+        let own = format!("queues = ['receipts']\n{}", files(elsewhere));
+        let both = format!("[[output]]\nlang = '{lang}'\nout = 'src/a'\n{own}\n{third}\n");
+        Project::new(&(both + &files(&format!("{elsewhere}2")))).ok(&broker.broker(), &[]);
+    }
+}
+
+#[test]
 fn one_output_for_conflicting_types_advises_another_package() {
     let broker = broker();
     for lang in ["go", "proto", "python", "rust", "typescript"] {

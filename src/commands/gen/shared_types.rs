@@ -1,11 +1,12 @@
 //! Checks the types that one output imports from another, through `files`, `extern_path` or
 //! `go_package`. Code that this run does not generate cannot be checked.
 //!
-//! Only a Go import path or a relative folder says which output it means. Where a crate or a package
-//! leads depends on the user's build, so such an import must fit every output that has its types.
+//! Where a crate or a package leads depends on the user's build. So an import whose path names no
+//! output must fit every output that generates its types.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;
+use std::path::{Path, PathBuf};
 
 use qwerq_codegen::contract::Language;
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics};
@@ -20,10 +21,18 @@ use super::paths;
 pub(super) fn check(outputs: &[Compiled<'_>]) -> Diagnostics {
     let mut found = Diagnostics::default();
     for importer in outputs.iter().filter(|output| has_imports(output)) {
-        for provider in outputs {
-            let [ours, theirs] = [importer, provider].map(|it| discriminant(&it.target.language));
-            if ours == theirs && !std::ptr::eq(importer, provider) {
-                check_pair(importer, provider, &mut found);
+        let is_peer = |other: &&Compiled<'_>| {
+            discriminant(&other.target.language) == discriminant(&importer.target.language)
+                && !std::ptr::eq(importer, *other)
+        };
+        for file in importer.types().files() {
+            let peers = outputs.iter().filter(is_peer);
+            let mut imports: Vec<_> = peers.filter_map(|it| import(importer, file, it)).collect();
+            if imports.iter().any(|import| import.is_named) {
+                imports.retain(|import| import.is_named);
+            }
+            for import in &imports {
+                check_import(importer, file, import, &mut found);
             }
         }
     }
@@ -37,95 +46,133 @@ fn has_imports(output: &Compiled<'_>) -> bool {
         || !output.generated.registered.imports.is_empty()
 }
 
-fn check_pair(importer: &Compiled<'_>, provider: &Compiled<'_>, found: &mut Diagnostics) {
-    for file in importer.types().files() {
-        let Some(Import { types, offered, is_certain }) = import(importer, file, provider) else {
-            continue;
-        };
-        let ours = importer.target.out.display();
-        let theirs = provider.target.out.display();
-        let verb = if is_certain { "imports" } else { "may import" };
-        let import = format!("{ours} {verb} {} from {theirs}", file.name);
-        match importer.types().mismatch(&types, provider.types(), &offered) {
-            None => {}
-            Some(Mismatch::Older(what)) => found.push(
-                Diagnostic::warning(format!("{import}, which has another version: {what}"))
-                    .help("register the queues of both outputs from the same .proto source"),
-            ),
-            Some(Mismatch::Conflict(what)) => {
-                let mut help = format!(
-                    "values would be sent in the wrong fields; remove the setting that imports it \
-                     from the [[output]] of {ours}"
-                );
-                if !is_certain {
-                    help += ". If it leads to other code, move that [[output]] to a qwerq.toml of its own";
-                }
-                let error = Diagnostic::error(format!("{import}, which has other types: {what}"));
-                found.push(error.help(help));
+fn check_import(
+    importer: &Compiled<'_>,
+    file: &TypeFile,
+    import: &Import<'_>,
+    found: &mut Diagnostics,
+) {
+    let Import { provider, types, offered, is_named } = import;
+    let ours = importer.target.out.display();
+    let theirs = provider.target.out.display();
+    let verb = if *is_named { "imports" } else { "may import" };
+    let import = format!("{ours} {verb} {} from {theirs}", file.name);
+    match importer.types().mismatch(types, provider.types(), offered) {
+        None => {}
+        Some(Mismatch::Older(what)) => found.push(
+            Diagnostic::warning(format!("{import}, which has another version: {what}"))
+                .help("register the queues of both outputs from the same .proto source"),
+        ),
+        Some(Mismatch::Conflict(what)) => {
+            let mut help = format!(
+                "values would be sent in the wrong fields; remove the setting that imports it from \
+                 the [[output]] of {ours}"
+            );
+            if !is_named {
+                help += ". If it leads to other code, move that table to a qwerq.toml of its own";
             }
+            let error = Diagnostic::error(format!("{import}, which has other types: {what}"));
+            found.push(error.help(help));
         }
     }
 }
 
-/// The types of one file that an output takes from another, instead of generating them.
+/// The types of one file that an output may take from another, instead of generating them.
 struct Import<'p> {
+    provider: &'p Compiled<'p>,
     types: BTreeSet<String>,
     /// The provider's files in which the importer looks for them.
     offered: Vec<&'p TypeFile>,
-    /// Whether the import is known to lead to the provider.
-    is_certain: bool,
+    /// Whether the path of the import names the provider.
+    is_named: bool,
 }
 
 /// Returns what `importer` may take from `provider` instead of generating `file`.
 fn import<'p>(
     importer: &Compiled<'_>,
     file: &TypeFile,
-    provider: &'p Compiled<'_>,
+    provider: &'p Compiled<'p>,
 ) -> Option<Import<'p>> {
-    let settings = &importer.target.settings;
-    let mapped = |files| file_map::lookup(files, &file.name).map(|(_, location)| location);
     let theirs = provider.types().files();
-    let certain = |is_offered: &dyn Fn(&TypeFile) -> bool| {
+    let of_files = |is_offered: &dyn Fn(&TypeFile) -> bool| {
         let offered: Vec<_> = theirs.iter().filter(|other| is_offered(other)).collect();
         let types = file.used.clone();
-        (!offered.is_empty()).then_some(Import { types, offered, is_certain: true })
+        (!offered.is_empty()).then_some(Import { provider, types, offered, is_named: true })
     };
-    let possible = |is_imported: &dyn Fn(&str) -> bool| {
-        let is_defined = |name: &String| theirs.iter().any(|other| other.defined.contains(name));
-        let mut types = file.used.clone();
-        types.retain(|name| is_imported(name) && is_defined(name));
-        Some(Import { types, offered: theirs.iter().collect(), is_certain: false })
-    };
+    let out = paths::absolute(&provider.target.out);
 
-    match &importer.target.language {
-        Language::Go(_) => {
-            let path = importer.generated.registered.imports.get(&file.name)?;
-            let packages = &provider.generated.registered.files;
-            certain(&|other| {
-                packages.get(&other.name).and_then(|it| it.split(';').next()) == Some(path)
-            })
-        }
-        Language::TypeScript(options) => {
-            let folder = mapped(&options.files)?;
-            if !folder.starts_with('.') {
-                return possible(&|_| true);
+    if let Language::Go(_) = importer.target.language {
+        let path = importer.generated.registered.imports.get(&file.name)?;
+        let packages = &provider.generated.registered.files;
+        return of_files(&|other| {
+            packages.get(&other.name).and_then(|it| it.split(';').next()) == Some(path)
+        });
+    }
+
+    let mut types = BTreeSet::new();
+    let mut is_named = false;
+    for name in &file.used {
+        let Some(location) = location(importer, file, name) else { continue };
+        is_named |= match importer.target.language {
+            Language::TypeScript(_) if location.starts_with('.') => {
+                let module = file.name.strip_suffix(".proto").unwrap_or(&file.name);
+                let module = paths::absolute(&importer.target.out.join(location)).join(module);
+                return of_files(&|other| out.join(&other.path) == module);
             }
-            let module = paths::absolute(&importer.target.out.join(folder))
-                .join(file.name.strip_suffix(".proto").unwrap_or(&file.name));
-            let out = paths::absolute(&provider.target.out);
-            certain(&|other| out.join(&other.path) == module)
+            Language::Python(_) => {
+                !location.is_empty() && out.ends_with(location.replace('.', "/"))
+            }
+            Language::Rust => is_in_module(location, &importer.target.out, &out),
+            _ => false,
+        };
+        if generates(provider, name) {
+            types.insert(name.clone());
         }
-        Language::Python(_) | Language::Rust if mapped(&settings.files).is_some() => {
-            possible(&|_| true)
-        }
+    }
+    (!types.is_empty()).then(|| Import {
+        provider,
+        types,
+        offered: theirs.iter().collect(),
+        is_named,
+    })
+}
+
+/// Returns whether an output generates the type with this full name.
+fn generates(output: &Compiled<'_>, name: &str) -> bool {
+    let mut files = output.types().files().iter();
+    files.any(|file| file.defined.contains(name) && location(output, file, name).is_none())
+}
+
+/// Returns the folder, package or module from which an output imports a type of `file`, except in Go.
+fn location<'a>(output: &'a Compiled<'_>, file: &TypeFile, name: &str) -> Option<&'a str> {
+    let settings = &output.target.settings;
+    let mapped = |files| file_map::lookup(files, &file.name).map(|(_, location)| location);
+    match &output.target.language {
+        Language::TypeScript(options) => mapped(&options.files),
+        Language::Python(_) => mapped(&settings.files),
         Language::Rust => {
-            possible(&|name| settings.extern_path.iter().any(|(key, _)| covers(key, name)))
+            // A key is the full name of the type, or of a package or message around it.
+            let covers = |key: &str| format!(".{name}.").starts_with(&format!("{key}."));
+            let extern_path = settings.extern_path.iter().find(|(key, _)| covers(key));
+            extern_path.map(|(_, path)| &**path).or_else(|| mapped(&settings.files))
         }
-        Language::Python(_) | Language::Java(_) | Language::Proto(_) => None,
+        Language::Go(_) | Language::Java(_) | Language::Proto(_) => None,
     }
 }
 
-/// Returns whether a key of `extern_path`, such as `.shop.v1`, covers the type with this full name.
-fn covers(key: &str, name: &str) -> bool {
-    format!(".{name}.").starts_with(&format!("{key}."))
+/// Returns whether a Rust path, as code in the folder `from` writes it, leads into the module in the
+/// absolute folder `out`, if crates and modules are named after their folders.
+fn is_in_module(path: &str, from: &Path, out: &Path) -> bool {
+    let Some(sources) = out.ancestors().find(|folder| folder.ends_with("src")) else {
+        return false;
+    };
+    let mut segments = path.trim_start_matches("::").split("::");
+    let is_in_crate = match segments.next() {
+        Some("crate") => paths::absolute(from).starts_with(sources),
+        name => {
+            let folder = sources.parent().and_then(Path::file_name).unwrap_or_default();
+            name == Some(&folder.to_string_lossy().replace('-', "_"))
+        }
+    };
+    is_in_crate && sources.join(segments.collect::<PathBuf>()).starts_with(out)
 }
