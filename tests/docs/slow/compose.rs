@@ -94,6 +94,11 @@ fn the_compose_file_matches_the_images_ports_volume_and_name() {
         let text = text(page).replace("\\\n", " ");
         let runs: Vec<&str> = text.lines().filter(|line| line.contains("docker run ")).collect();
         assert!(!runs.is_empty(), "{page} runs the image");
+        let name = match text.split_once("docker build ") {
+            Some((_, rest)) => rest.split_whitespace().skip_while(|word| *word != "-t").nth(1),
+            None => Some(name),
+        };
+        let name = name.expect("the build has a tag");
         for run in runs {
             assert!(
                 run.trim_end_matches('\'').split(' ').any(|word| word == name),
