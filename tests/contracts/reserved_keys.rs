@@ -60,7 +60,7 @@ fn a_misspelled_key_an_emptied_oneof_and_a_strict_queue_are_refused() {
     register(&broker, "orders", FIELDS, &["--force"]);
     check(&broker, &json!({"sentFrom": "web", "sentFrm": "web"}), Some("sentFrm"));
     check(&broker, &json!({"note": "of another type"}), Some("has no such field"));
-    check(&broker, &json!({"payment": {"cash": true}}), Some("no member of its oneof `kind`"));
+    check(&broker, &json!({"payment": {"cash": true}}), Some("no member of the oneof `kind`"));
     check(&broker, &json!({"payment": {"cash": null}}), None);
 
     run_ok(&broker, &words("queue update orders --schema-mode strict"));
@@ -72,13 +72,13 @@ fn a_key_beside_an_unset_oneof_is_refused_unless_the_history_shows_that_it_was_n
     let cash = json!({"payment": {"cash": true}});
     let broker = Broker::start(&[]);
     register(&broker, "orders", FIELDS, &[]);
-    check(&broker, &cash, Some("no member of its oneof `kind`"));
+    check(&broker, &cash, Some("no member of the oneof `kind`"));
 
     let broker = Broker::start(&[]);
     let renamed = FIELDS.replace(r#"reserved "cash"; oneof kind {"#, "oneof way { bool cash = 2;");
     register(&broker, "orders", &renamed, &[]);
     register(&broker, "orders", FIELDS, &["--force"]);
-    check(&broker, &cash, Some("no member of its oneof `kind`"));
+    check(&broker, &cash, Some("no member of the oneof `kind`"));
 
     let broker = Broker::start(&[]);
     register(&broker, "orders", &FIELDS.replace(r#"reserved "cash";"#, "bool cash = 2;"), &[]);

@@ -79,7 +79,7 @@ fn remove_from(
         if let Some(unset) = suspects.find(|it| !set_oneofs.contains(it.name())) {
             let oneof = unset.name();
             return Err(JsonError::new(format!(
-                "{} has removed this field, and no member of its oneof `{oneof}` is set; leave the \
+                "{} has removed this field, and no member of the oneof `{oneof}` is set; leave the \
                  key out, or set a member",
                 message.full_name()
             ))
