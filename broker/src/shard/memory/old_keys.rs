@@ -143,14 +143,14 @@ mod tests {
             while stepped.turn() {}
         }
 
-        // Such a disk is nearly full with less than 32 MiB free, and has enough room with 40 MiB.
+        // Such a disk is nearly full with less than 32 MiB free. The stream can free 12 MiB.
         let evicts_with = |stepped: &mut Stepped, free_mib: u64| {
             stepped.shard.space.room.disk_bytes = 64 << 20;
             stepped.shard.space.room.disk_free = free_mib << 20;
             stepped.shard.key_check_due().is_some()
         };
         let room = stepped.shard.space.room;
-        assert!(!evicts_with(&mut stepped, 31), "the history covers the shortage");
+        assert!(!evicts_with(&mut stepped, 22), "the history covers the shortage");
         assert!(evicts_with(&mut stepped, 10));
 
         stepped.shard.space.room = room;
@@ -158,12 +158,11 @@ mod tests {
             queue: "events".to_owned(),
             group: "replay".to_owned(),
             start_at: Some(wire::StartAt { at: Some(wire::start_at::At::Beginning(true)) }),
-            ..wire::GroupRequest::default()
         };
         stepped.send(Command::operation(CLIENT, Operation::GroupCreate(replay)));
         while stepped.turn() {}
         assert_eq!(stepped.shard.state.largest_history().map(|(_, bytes)| bytes), None);
-        assert!(!evicts_with(&mut stepped, 31), "the replayed stream is refused instead");
+        assert!(!evicts_with(&mut stepped, 22), "the replayed stream is refused instead");
     }
 
     #[tokio::test]

@@ -79,7 +79,7 @@ impl Shard {
     /// Returns whether the disk is nearly full, and would stay so if each queue freed these bytes.
     fn is_nearly_full_without(&self, bytes: impl Fn(&Queue) -> u64) -> bool {
         self.space.room.is_nearly_low()
-            && self.state.queues().map(bytes).sum::<u64>() < self.expected_room().missing_room()
+            && self.state.queues().map(bytes).sum::<u64>() < self.expected_room().excess()
     }
 
     /// Refuses a publish to a stream whose history would have to give way, but is being replayed.
@@ -91,7 +91,7 @@ impl Shard {
     ) -> Result<(), wire::Error> {
         if self.space.room.is_nearly_low()
             && let Some((group, bytes)) = stream.replayed_history()
-            && bytes >= self.expected_room().missing_room()
+            && bytes >= self.expected_room().excess()
             && self.is_nearly_full_without(Queue::evictable_bytes)
         {
             let (group, queue) = (&group.name, &stream.name);

@@ -153,6 +153,12 @@ impl Capacity {
         self.missing(|reserve| 2 * reserve + headroom(reserve))
     }
 
+    /// The bytes to free so that the disk is no longer [nearly full](Capacity::is_nearly_low).
+    #[must_use]
+    pub fn excess(&self) -> u64 {
+        self.missing(|reserve| 2 * reserve)
+    }
+
     /// The bytes that are free above the reserve.
     #[must_use]
     pub fn slack(&self) -> u64 {
