@@ -135,6 +135,20 @@ fn an_output_is_not_compared_if_the_import_names_another_or_it_generates_no_such
 }
 
 #[test]
+fn each_type_is_compared_with_the_output_of_its_longest_extern_path() {
+    let broker = broker();
+    let generate = |code, paths: &str| {
+        let third = "[[output]]\nlang = 'rust'\nout = 'src/c'\nqueues = ['swapped']";
+        let line =
+            format!("extern_path = {{ '.jobs.v1' = 'crate::a::jobs::v1', {paths} }}\n{third}");
+        project("rust", "same", &line).exits_with(code, &broker.broker(), &[]);
+    };
+    generate(1, "'.jobs.v1.Email' = 'crate::c::jobs::v1::Email'");
+    generate(1, "'.jobs.v1.Email' = '::acme::Email'");
+    generate(0, "'.jobs.v1.Address' = 'crate::c::jobs::v1::Address'");
+}
+
+#[test]
 fn one_output_for_conflicting_types_advises_another_package() {
     let broker = broker();
     for lang in ["go", "proto", "python", "rust", "typescript"] {

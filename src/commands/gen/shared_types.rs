@@ -4,7 +4,7 @@
 //! Where a crate or a package leads depends on the user's build. So an import whose path names no
 //! output must fit every output that generates its types.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::path::{Path, PathBuf};
 
@@ -25,14 +25,15 @@ pub(super) fn check(outputs: &[Compiled<'_>]) -> Diagnostics {
             discriminant(&other.target.language) == discriminant(&importer.target.language)
                 && !std::ptr::eq(importer, *other)
         };
-        for file in importer.types().files() {
+        for wanted in wanted_types(importer) {
             let peers = outputs.iter().filter(is_peer);
-            let mut imports: Vec<_> = peers.filter_map(|it| import(importer, file, it)).collect();
+            let mut imports: Vec<_> =
+                peers.filter_map(|it| import(importer, &wanted, it)).collect();
             if imports.iter().any(|import| import.is_named) {
                 imports.retain(|import| import.is_named);
             }
             for import in &imports {
-                check_import(importer, file, import, &mut found);
+                check_import(importer, wanted.file, import, &mut found);
             }
         }
     }
@@ -87,54 +88,78 @@ struct Import<'p> {
     is_named: bool,
 }
 
-/// Returns what `importer` may take from `provider` instead of generating `file`.
+/// The types of one file that an output imports from one location.
+struct Wanted<'a> {
+    file: &'a TypeFile,
+    location: &'a str,
+    types: BTreeSet<String>,
+}
+
+fn wanted_types<'a>(importer: &'a Compiled<'_>) -> Vec<Wanted<'a>> {
+    let mut wanted = Vec::new();
+    for file in importer.types().files() {
+        let mut by_location: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+        for name in &file.used {
+            if let Some(location) = location(importer, file, name) {
+                by_location.entry(location).or_default().insert(name.clone());
+            }
+        }
+        wanted.extend(by_location.into_iter().map(|(location, types)| Wanted {
+            file,
+            location,
+            types,
+        }));
+    }
+    wanted
+}
+
+/// Returns which of the wanted types `importer` may take from `provider`.
 fn import<'p>(
     importer: &Compiled<'_>,
-    file: &TypeFile,
+    wanted: &Wanted<'_>,
     provider: &'p Compiled<'p>,
 ) -> Option<Import<'p>> {
+    let Wanted { file, location, types } = wanted;
     let theirs = provider.types().files();
-    let of_files = |is_offered: &dyn Fn(&TypeFile) -> bool| {
+    let from_files = |is_offered: &dyn Fn(&TypeFile) -> bool| {
         let offered: Vec<_> = theirs.iter().filter(|other| is_offered(other)).collect();
-        let types = file.used.clone();
-        (!offered.is_empty()).then_some(Import { provider, types, offered, is_named: true })
+        (!offered.is_empty()).then(|| Import {
+            provider,
+            types: types.clone(),
+            offered,
+            is_named: true,
+        })
     };
+    let from_output = |is_named| {
+        let mut types = types.clone();
+        types.retain(|name| generates(provider, name));
+        (!types.is_empty()).then(|| Import {
+            provider,
+            types,
+            offered: theirs.iter().collect(),
+            is_named,
+        })
+    };
+
     let out = paths::absolute(&provider.target.out);
-
-    if let Language::Go(_) = importer.target.language {
-        let path = importer.generated.registered.imports.get(&file.name)?;
-        let packages = &provider.generated.registered.files;
-        return of_files(&|other| {
-            packages.get(&other.name).and_then(|it| it.split(';').next()) == Some(path)
-        });
-    }
-
-    let mut types = BTreeSet::new();
-    let mut is_named = false;
-    for name in &file.used {
-        let Some(location) = location(importer, file, name) else { continue };
-        is_named |= match importer.target.language {
-            Language::TypeScript(_) if location.starts_with('.') => {
-                let module = file.name.strip_suffix(".proto").unwrap_or(&file.name);
-                let module = paths::absolute(&importer.target.out.join(location)).join(module);
-                return of_files(&|other| out.join(&other.path) == module);
-            }
-            Language::Python(_) => {
-                !location.is_empty() && out.ends_with(location.replace('.', "/"))
-            }
-            Language::Rust => is_in_module(location, &importer.target.out, &out),
-            _ => false,
-        };
-        if generates(provider, name) {
-            types.insert(name.clone());
+    match importer.target.language {
+        Language::Go(_) => {
+            let packages = &provider.generated.registered.files;
+            from_files(&|other| {
+                packages.get(&other.name).and_then(|it| it.split(';').next()) == Some(location)
+            })
         }
+        Language::TypeScript(_) if location.starts_with('.') => {
+            let module = file.name.strip_suffix(".proto").unwrap_or(&file.name);
+            let module = paths::absolute(&importer.target.out.join(location)).join(module);
+            from_files(&|other| out.join(&other.path) == module)
+        }
+        Language::Python(_) => {
+            from_output(!location.is_empty() && out.ends_with(location.replace('.', "/")))
+        }
+        Language::Rust => from_output(is_in_module(location, &importer.target.out, &out)),
+        Language::TypeScript(_) | Language::Java(_) | Language::Proto(_) => from_output(false),
     }
-    (!types.is_empty()).then(|| Import {
-        provider,
-        types,
-        offered: theirs.iter().collect(),
-        is_named,
-    })
 }
 
 /// Returns whether an output generates the type with this full name.
@@ -143,7 +168,7 @@ fn generates(output: &Compiled<'_>, name: &str) -> bool {
     files.any(|file| file.defined.contains(name) && location(output, file, name).is_none())
 }
 
-/// Returns the folder, package or module from which an output imports a type of `file`, except in Go.
+/// Returns the folder, package or module from which an output imports a type of `file`.
 fn location<'a>(output: &'a Compiled<'_>, file: &TypeFile, name: &str) -> Option<&'a str> {
     let settings = &output.target.settings;
     let mapped = |files| file_map::lookup(files, &file.name).map(|(_, location)| location);
@@ -151,12 +176,14 @@ fn location<'a>(output: &'a Compiled<'_>, file: &TypeFile, name: &str) -> Option
         Language::TypeScript(options) => mapped(&options.files),
         Language::Python(_) => mapped(&settings.files),
         Language::Rust => {
-            // A key is the full name of the type, or of a package or message around it.
+            // A key is the full name of the type, or of a package or message around it. The
+            // longest one applies, and it sorts last.
             let covers = |key: &str| format!(".{name}.").starts_with(&format!("{key}."));
-            let extern_path = settings.extern_path.iter().find(|(key, _)| covers(key));
+            let extern_path = settings.extern_path.iter().rfind(|(key, _)| covers(key));
             extern_path.map(|(_, path)| &**path).or_else(|| mapped(&settings.files))
         }
-        Language::Go(_) | Language::Java(_) | Language::Proto(_) => None,
+        Language::Go(_) => output.generated.registered.imports.get(&file.name).map(String::as_str),
+        Language::Java(_) | Language::Proto(_) => None,
     }
 }
 
