@@ -1,7 +1,8 @@
 //! Runs a shell command, and kills its process group if the command is cancelled.
 //!
-//! Killing `sh` alone would leave its children running, beside the next attempt. A second shell does
-//! the killing when its pipe from this process closes, so it also works if this process is killed.
+//! Killing `sh` alone would leave its children running, beside the next attempt. So a second shell,
+//! the guard, waits on a pipe from `qwer-q`, and kills the group if that pipe closes before the
+//! command has ended. The pipe closes when the command is cancelled, and when `qwer-q` is killed.
 
 use std::io;
 use std::process::{ExitStatus, Stdio};

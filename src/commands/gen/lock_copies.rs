@@ -16,7 +16,7 @@ use crate::input::text;
 const MANIFEST: &str = "Cargo.toml";
 
 /// Fails if a Rust crate has its own copy of qwerq.lock, and that copy differs from `lock`.
-/// `project` is the folder of the original.
+/// `project` is the folder with qwerq.toml and the qwerq.lock that `gen` writes.
 pub(super) fn check(project: &Path, lock: &Lock) -> Result<(), Failure> {
     let project = paths::absolute(project);
     let root = project.ancestors().find(|folder| is_workspace(folder)).unwrap_or(&project);

@@ -78,7 +78,7 @@ fn check_import(
     }
 }
 
-/// The types of one file that an output may take from another, instead of generating them.
+/// Types whose code an output imports, and another output, the provider, that may be their source.
 struct Import<'p> {
     provider: &'p Compiled<'p>,
     types: BTreeSet<String>,
@@ -113,7 +113,8 @@ fn wanted_types<'a>(importer: &'a Compiled<'_>) -> Vec<Wanted<'a>> {
     wanted
 }
 
-/// Returns which of the wanted types `importer` may take from `provider`.
+/// Returns the types to compare with those of `provider`, or `None` if `importer` cannot get any
+/// of the `wanted` types from that output's generated code.
 fn import<'p>(
     importer: &Compiled<'_>,
     wanted: &Wanted<'_>,

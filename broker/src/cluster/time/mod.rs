@@ -30,8 +30,8 @@ use crate::limits::LEADER_HEARTBEAT;
 /// How often a node checks whether its saved offset is still right.
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How often a new node checks whether it has an offset to save. Until it has saved one, it cannot
-/// confirm how long all nodes were down.
+/// How often a new node checks whether it has an offset to save. It saves one soon, because after a
+/// restart of all nodes it needs the offset to compute the cluster's time from its wall clock.
 const FIRST_SAVE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A leader whose last heartbeat is older than this may be gone.

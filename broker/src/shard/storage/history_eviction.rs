@@ -82,9 +82,11 @@ impl Shard {
             && self.state.queues().map(bytes).sum::<u64>() < self.expected_room().excess()
     }
 
-    /// Refuses a publish to a stream whose history would have to give way, but is being replayed.
-    /// Deleting it would leave a gap in the replay, and more events would take the space of all
-    /// other queues.
+    /// Refuses a publish to `stream` if the disk is nearly full because a group is reading the
+    /// stream's old events again.
+    ///
+    /// Normally those events would be deleted to make room, but the group would then miss them. So
+    /// this stream stops growing, and the remaining space is left to the other queues.
     pub(in crate::shard) fn check_replay_for_publish(
         &self,
         stream: &Queue,
