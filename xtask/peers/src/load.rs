@@ -2,7 +2,9 @@
 //! count.
 
 use std::hash::{BuildHasher, RandomState};
+use std::io::Write;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,6 +21,13 @@ pub const WARM_UP: Duration = Duration::from_millis(500);
 
 /// The minimum duration of a latency load. In a shorter one, a single pause decides the p99.
 pub const LATENCY_DURATION_MIN: Duration = Duration::from_secs(10);
+
+/// How long a new server runs before it is measured, so that the work of its start does not count
+/// as latency.
+pub const SETTLING: Duration = Duration::from_secs(30);
+
+/// The name of the row with [`Round::disk`].
+pub const DISK: &str = "the disk alone at 20,000 a second";
 
 /// How long each number of batches is tried.
 const TRIAL: Duration = Duration::from_millis(200);
@@ -122,6 +131,14 @@ pub enum Figure {
     NotMeasured,
 }
 
+/// What one start of a server has measured.
+pub struct Round {
+    /// A figure for each of [`LOADS`].
+    pub figures: Vec<Figure>,
+    /// The latency of the disk without the broker, just before the latency loads.
+    pub disk: Figure,
+}
+
 /// The payload. Its contract is in `brokers/qwer_q.rs`.
 #[derive(Message)]
 struct Order {
@@ -143,16 +160,23 @@ struct Order {
 /// delivered.
 type Acknowledged = (Range<u32>, Duration);
 
-/// Warms the broker on `port` up, and returns a figure for each of [`LOADS`].
+/// Warms up the broker that has just started on `port`, and then measures the disk of `folder` and
+/// each of [`LOADS`].
 ///
 /// `plan` has the number of batches in flight that suits this broker, for each load. The first
 /// round fills it.
 pub async fn run_all<B: Broker>(
     port: u16,
+    folder: &Path,
     duration: Duration,
     plan: &mut Vec<u32>,
-) -> Result<Vec<Figure>> {
+) -> Result<Round> {
+    let settled = tokio::time::Instant::now() + SETTLING;
     LOADS[2].run_in_time::<B>(port, 4, WARM_UP).await.context("warming up")?;
+    tokio::time::sleep_until(settled).await;
+    let disk = disk_latency(folder, duration.max(LATENCY_DURATION_MIN)).await.context(DISK)?;
+    eprintln!("  {DISK:<33} {disk:>16}");
+
     let mut figures = Vec::new();
     // The latencies come first: a broker may still be freeing the files of a large backlog when the
     // next load begins.
@@ -169,7 +193,7 @@ pub async fn run_all<B: Broker>(
         let (figure, busy) =
             load.run_in_time::<B>(port, plan[index], duration).await.context(load.name)?;
         eprintln!(
-            "  {:<30} {figure:>16}   batches in flight: {:<4} client's core: {:.0}% busy",
+            "  {:<33} {figure:>16}   batches in flight: {:<4} client's core: {:.0}% busy",
             load.name,
             plan[index],
             busy * 100.0
@@ -177,7 +201,24 @@ pub async fn run_all<B: Broker>(
         figures.push(figure);
     }
     figures.rotate_left(latencies.len());
-    Ok(figures)
+    Ok(Round { figures, disk })
+}
+
+/// Appends 20,000 records of 256 B a second to a file in `folder`, and returns how long they wait
+/// to be synced. Like a broker, it syncs all that are due together.
+async fn disk_latency(folder: &Path, duration: Duration) -> Result<Figure> {
+    const RATE: u32 = 20_000;
+    rustix::fs::sync();
+    let mut file = tempfile::tempfile_in(folder)?;
+    let (started, mut synced, mut written) = (Instant::now(), Vec::new(), 0);
+    while started.elapsed() < duration {
+        let count = wait_until_due(started, RATE, written).await?;
+        file.write_all(&vec![1; 256 * count as usize])?;
+        file.sync_data()?;
+        synced.push((written..written + count, started.elapsed()));
+        written += count;
+    }
+    Ok(latency(&synced, RATE, duration))
 }
 
 impl Load {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::brokers::{Installed, Peer};
-use crate::load::{Figure, LATENCY_DURATION_MIN, LOADS};
+use crate::load::{DISK, Figure, LATENCY_DURATION_MIN, LOADS, Round, SETTLING};
 
 /// The line above the tables of the brokers.
 pub const BROKERS: &str = "<!-- written by cargo xtask peers -->\n";
@@ -25,16 +25,20 @@ pub struct Column {
     pub installed: Installed,
     /// The batches in flight for each load, in the order in which they run.
     pub plan: Vec<u32>,
-    /// Each round has a figure for each of [`LOADS`].
-    pub rounds: Vec<Vec<Figure>>,
+    pub rounds: Vec<Round>,
 }
 
 impl Column {
+    /// Returns the median of the rounds for the load with this index in [`LOADS`].
     pub fn median(&self, load: usize) -> Figure {
+        self.median_of(|round| round.figures[load])
+    }
+
+    fn median_of(&self, figure: impl Fn(&Round) -> Figure) -> Figure {
         let [first, last] = [0, 1].map(|index| {
-            median(self.rounds.iter().map(|round| round[load].values()[index]).collect())
+            median(self.rounds.iter().map(|round| figure(round).values()[index]).collect())
         });
-        match self.rounds[0][load] {
+        match figure(&self.rounds[0]) {
             Figure::PerSecond(_) => Figure::PerSecond(first),
             Figure::Latency { .. } => Figure::Latency { p50: first, p99: last },
             Figure::NotMeasured => Figure::NotMeasured,
@@ -95,15 +99,18 @@ pub fn section(
     for (index, load) in LOADS.iter().enumerate() {
         text += &row(load.name, &|column| column.median(index).to_string());
     }
+    text += &row(DISK, &|column| column.median_of(|round| round.disk).to_string());
     text += &row("client library", &|column| library(column.peer.library()));
     text.extend(jobs.map(|table| format!("\n{table}")));
 
     let rounds = columns[0].rounds.len();
     let latency_seconds = duration.max(LATENCY_DURATION_MIN).as_secs_f64();
+    let settling = SETTLING.as_secs();
     let duration = humantime::format_duration(duration);
     text + &format!(
         "\nEach figure is the median of `--rounds {rounds}` with `--duration {duration}`. Each \
-         latency round lasts {latency_seconds} s.\nThe machine: {machine}\n"
+         latency round lasts {latency_seconds} s,\nafter the server's first {settling} s.\nThe machine: \
+         {machine}\n"
     )
 }
 

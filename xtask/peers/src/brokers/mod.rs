@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 pub use self::install::Installed;
-use crate::load::{self, Figure};
+use crate::load::{self, Round};
 use crate::machine::Cores;
 use crate::server::Server;
 
@@ -110,7 +110,7 @@ impl Peer {
         program: &Path,
         setup: &Setup,
         plan: &mut Vec<u32>,
-    ) -> Result<Vec<Figure>> {
+    ) -> Result<Round> {
         match self {
             Peer::QwerQ => measure::<qwer_q::QwerQ>(program, setup, plan).await,
             Peer::Redis => measure::<redis::Redis>(program, setup, plan).await,
@@ -141,11 +141,7 @@ impl fmt::Display for Peer {
     }
 }
 
-async fn measure<B: Broker>(
-    program: &Path,
-    setup: &Setup,
-    plan: &mut Vec<u32>,
-) -> Result<Vec<Figure>> {
+async fn measure<B: Broker>(program: &Path, setup: &Setup, plan: &mut Vec<u32>) -> Result<Round> {
     let server = Server::start::<B>(program, &setup.home, setup.cores).await?;
-    load::run_all::<B>(server.port, setup.duration, plan).await
+    load::run_all::<B>(server.port, &setup.home, setup.duration, plan).await
 }
