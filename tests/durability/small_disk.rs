@@ -159,6 +159,27 @@ fn a_stalled_replay_of_the_history_stops_only_its_own_stream() {
 }
 
 #[test]
+fn a_replay_whose_end_would_free_nothing_stops_no_publisher() {
+    let Some(disk) = SmallDisk::of_size(256 * MIB) else { return };
+    let broker = disk.broker();
+    run_ok(&broker, &words("queue create events --mode stream --max-age 30d"));
+    let mut raw = Raw::hello(broker.address);
+    let mut event = mebibyte("events", 64 << 10);
+    for _ in 0..4 {
+        assert_eq!(refusal(&mut raw, &event), None);
+    }
+    let before = broker.metric("qwerq_checkpoint_seconds_count");
+    run_ok(&broker, &words("group create debug -q events --from beginning"));
+    until("a checkpoint ends", || broker.metric("qwerq_checkpoint_seconds_count") > before);
+
+    // The disk is nearly full below 128 MiB, and the newest 4 MiB of a history are never evicted.
+    disk.fill_leaving(127 * MIB);
+    until("the disk is measured", || broker.metric("qwerq_disk_free_bytes") < (128 * MIB) as f64);
+    event.items.truncate(1);
+    assert_eq!(refusal(&mut raw, &event), None);
+}
+
+#[test]
 fn a_stream_with_max_age_keeps_more_than_a_gibibyte_of_settled_events() {
     let mut broker = Broker::start(&[]);
     run_ok(&broker, &words("queue create log --mode stream --max-age 30d"));

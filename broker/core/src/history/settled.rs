@@ -45,7 +45,8 @@ impl Queue {
             return None;
         }
         let group = self.groups().values().min_by_key(|group| group.floor)?;
-        Some((group, self.replayed_bytes()))
+        let without_replay = self.settled_bytes() + self.replayed_bytes();
+        Some((group, without_replay.saturating_sub(SPARED_BYTES) - self.evictable_bytes()))
     }
 
     /// Selects the oldest evictable events until they add up to `bytes`, but at most `count_max`.
