@@ -31,7 +31,8 @@ impl Programs {
         let project = Project::empty();
         copy_sources(&root().join("tests/data/java"), project.folder.path());
         project.ok(NOBODY, &[]);
-        let sources = [project.path("queues/java"), project.path("Programs.java")];
+        let sources =
+            ["queues/java", "Programs.java", "LostReplies.java"].map(|it| project.path(it));
         let java = Java::build(&project.path("queues/proto"), &sources)?;
         let config = project.path("qwerq.toml").display().to_string();
         Some(Programs { java, config, _project: project })
@@ -136,6 +137,17 @@ fn a_publisher_with_tls_and_a_token_gets_results_and_refusals() {
     // Without a connection, nothing can have been stored.
     let mut lost = Program::start_with(programs.command("publish").env("QWERQ_GRPC", NOBODY), "");
     contains_all(&lost.line(), &["failed  false: UNAVAILABLE"]);
+}
+
+#[test]
+fn a_publish_without_its_reply_is_stored_once_and_reported_as_maybe_stored() {
+    let Some(programs) = Programs::build() else { return };
+    let broker = Broker::start(&GRPC);
+    programs.apply(&broker);
+    let mut command = programs.java.command("LostReplies");
+    broker.configure_client(&mut command);
+    assert_eq!(Program::start(&mut command, &broker).rest(), ["failed message-too-large true"]);
+    assert_eq!(broker.metric("qwerq_queue_depth{queue=\"orders\"}"), 70_001.0);
 }
 
 #[test]

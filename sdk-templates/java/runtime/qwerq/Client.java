@@ -155,7 +155,8 @@ public final class Client implements AutoCloseable {
   private static boolean mayHaveArrived(StatusRuntimeException error) {
     var code = QueueException.codeOf(error);
     if (!code.isEmpty()) {
-      return code.equals("timeout");
+      // A node may lose its leadership, or stop, while it commits the request.
+      return code.equals("timeout") || code.equals("not-leader") || code.equals("draining");
     }
     for (var cause = error.getCause(); cause != null; cause = cause.getCause()) {
       if (cause instanceof ConnectException

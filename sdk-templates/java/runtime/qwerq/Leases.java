@@ -221,7 +221,7 @@ final class Leases {
     }
   }
 
-  /** A result that the broker refuses fails the attempt. */
+  /** The broker makes a job with an invalid result a dead letter. Other errors fail the attempt. */
   private void ackWithResult(Lease lease, Message result) {
     try {
       ack(List.of(lease), result);

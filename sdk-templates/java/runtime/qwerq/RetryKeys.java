@@ -9,6 +9,9 @@ import java.util.TreeSet;
  * "Retried publishes" of the protocol's reference defines the keys.
  */
 final class RetryKeys {
+  /** The broker remembers only this many of a client's latest numbers. */
+  private static final int WINDOW = 65_536;
+
   private final String client;
 
   /** The first number of each publish that may still be repeated. */
@@ -22,8 +25,19 @@ final class RetryKeys {
     client = Base64.getUrlEncoder().encodeToString(random);
   }
 
-  /** Reserves a number for each of some messages, and returns the first. */
+  /**
+   * Reserves a number for each of some messages, and returns the first. It waits while they would
+   * make the broker forget a publish that may still be repeated.
+   */
   synchronized long begin(int count) {
+    try {
+      while (!open.isEmpty() && next + count - open.first() > WINDOW) {
+        wait();
+      }
+    } catch (InterruptedException error) {
+      Thread.currentThread().interrupt();
+      throw new QueueException("", "interrupted before the publish was sent", false, error);
+    }
     var first = next;
     next += count;
     open.add(first);
@@ -38,5 +52,6 @@ final class RetryKeys {
   /** Lets the broker forget the numbers of a publish. */
   synchronized void end(long first) {
     open.remove(first);
+    notifyAll();
   }
 }
