@@ -92,7 +92,7 @@ pub(crate) struct ApplyArgs {
     /// For declared queues, also remove the options, filters and schedules that were made by hand
     #[arg(long)]
     prune: bool,
-    /// Accept the breaks and the loss of messages in this queue; * is a wildcard. Can be repeated
+    /// Accept the harm that the file does to this queue; * is a wildcard. Can be repeated
     #[arg(long, value_name = "QUEUE")]
     force: Vec<String>,
     /// Give this queue or router to the file's `owner`, with the groups that the file declares on

@@ -38,7 +38,6 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let changes = wire::OptionChanges { filter: args.filter.clone(), ..*args.options.0.clone() };
     let change = harm::of_group(queue, group, changes, Some(args.from.into()));
 
-    // Brokers of every version create a group without options.
     let send = async |client: &Client| match (&args.filter, args.options.0.set.clone()) {
         (None, None) => client.create_group(queue, group, args.from).await.map(|()| Vec::new()),
         (None, Some(options)) => {

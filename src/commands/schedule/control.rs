@@ -9,6 +9,7 @@ use crate::input::confirmation::ConfirmationArgs;
 use crate::output::Output;
 
 #[derive(Debug, Args)]
+#[command(mut_arg("yes", |flag| flag.help("Do not ask for confirmation")))]
 pub(super) struct DeleteArgs {
     #[command(flatten)]
     confirmation: ConfirmationArgs,
