@@ -38,7 +38,7 @@ const DISK_SHARE_DIVISOR: u64 = 32;
 
 /// A generation may take this fraction of the space above the reserve. Two generations are in the
 /// journal at a time, and publishes are refused unless their copies fit too.
-const SLACK_DIVISOR: u64 = 5;
+const SLACK_DIVISOR: usize = 5;
 
 /// The memory that locates a message in the journal, including the checkpoint's copy.
 const LOCATION_BYTES: u64 = 48;
@@ -192,8 +192,8 @@ impl Checkpoints {
     /// Shrinks the generations with the free space, so that publishes wait for a checkpoint instead
     /// of being refused.
     fn fit_into(&mut self, room: &Capacity) {
-        let bytes = usize::try_from(room.slack() / SLACK_DIVISOR).unwrap_or(usize::MAX);
-        self.fitting_bytes = bytes.max(GENERATION_BYTES_MIN);
+        let slack = usize::try_from(room.slack()).unwrap_or(usize::MAX);
+        self.fitting_bytes = (slack / SLACK_DIVISOR).max(GENERATION_BYTES_MIN);
     }
 
     /// Whether the next checkpoint should begin.
@@ -211,11 +211,19 @@ impl Checkpoints {
     pub(in crate::shard) fn is_behind(&self, for_light_publisher: bool) -> bool {
         let has_many_rows = self.delayed >= GENERATION_DELAYED && !for_light_publisher;
         let memory = if for_light_publisher { self.memory / 2 } else { self.memory };
+        let allowance = if for_light_publisher { LITTLE_BYTES_MAX } else { 0 };
         self.running
             && (has_many_rows
                 || memory >= self.memory_max
-                || self.bytes
-                    >= self.full_at() + if for_light_publisher { LITTLE_BYTES_MAX } else { 0 })
+                || self.bytes >= self.full_at().min(self.room_beside_running()) + allowance)
+    }
+
+    /// Returns the journal bytes that fit on the disk beside those of the running checkpoint.
+    /// Together they may take half of the space above the reserve, which leaves the rest for their
+    /// copies. This matters after a crash, when the first checkpoint may cover two generations.
+    fn room_beside_running(&self) -> usize {
+        let slack = self.fitting_bytes.saturating_mul(SLACK_DIVISOR);
+        (slack / 2).saturating_sub(self.writing)
     }
 }
 
@@ -716,6 +724,32 @@ mod tests {
                 let found = shard.payloads.with(id, number, read).expect("no fault");
                 assert!(found.expect("no damage") == small_payload(number), "message {number}");
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn publishes_wait_before_the_copies_of_a_large_checkpoint_would_get_them_refused() {
+        const MIB: u64 = 1 << 20;
+        let data = tempfile::tempdir().expect("a folder");
+        let mut stepped = Stepped::start(data.path());
+        let checkpoints = &mut stepped.shard.checkpoints;
+        checkpoints.running = true;
+
+        // The reserve is 128 MiB, so a generation has 20 MiB. After a crash there may be two.
+        for writing in [20 * MIB, 40 * MIB] {
+            let (map_bytes, disk_bytes) = (u64::MAX, 512 * MIB);
+            let mut room = Capacity { map_used: 0, map_bytes, disk_free: 228 * MIB, disk_bytes };
+            checkpoints.writing = writing as usize;
+            checkpoints.bytes = 0;
+            checkpoints.fit_into(&room);
+            while !checkpoints.is_behind(false) {
+                checkpoints.bytes += MIB as usize;
+                room.disk_free -= MIB;
+                checkpoints.fit_into(&room);
+            }
+            assert!(checkpoints.bytes > 0);
+            room.disk_free -= writing;
+            assert!(!room.is_low(checkpoints.unstored_bytes()), "while {writing} bytes are copied");
         }
     }
 
