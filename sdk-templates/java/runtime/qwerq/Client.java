@@ -19,6 +19,7 @@ import java.net.UnknownHostException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
@@ -46,10 +47,10 @@ public final class Client implements AutoCloseable {
   final String identity;
 
   final Duration grace;
-  final RetryKeys retryKeys = new RetryKeys();
   final Set<RunningWorker> workers = ConcurrentHashMap.newKeySet();
 
   private final List<ManagedChannel> channels = new ArrayList<>();
+  private final Map<String, RetryKeys> retryKeys = new ConcurrentHashMap<>();
   private final AtomicInteger current = new AtomicInteger();
   private volatile boolean hasReachedBroker;
 
@@ -132,6 +133,11 @@ public final class Client implements AutoCloseable {
       }
       throw error;
     }
+  }
+
+  /** Each queue has its own numbers, so that one that refuses publishes holds up no other. */
+  RetryKeys retryKeys(String queue) {
+    return retryKeys.computeIfAbsent(queue, _ -> new RetryKeys());
   }
 
   boolean hasReachedBroker() {

@@ -21,6 +21,7 @@ public class Queue<P extends Message, T, H extends Task<T>> {
   final Class<T> taken;
   final List<String> reads;
   private final String name;
+  private final RetryKeys retryKeys;
 
   /** For generated code. */
   protected Queue(
@@ -30,6 +31,7 @@ public class Queue<P extends Message, T, H extends Task<T>> {
     this.service = new Service(service);
     this.taken = taken;
     this.reads = reads;
+    this.retryKeys = client.retryKeys(name);
   }
 
   /** Returns the queue's name on the broker. */
@@ -49,11 +51,11 @@ public class Queue<P extends Message, T, H extends Task<T>> {
 
   /** Publishes a message with options, such as headers, an ordering key or a delay. */
   public final Published publish(P body, PublishOptions options) {
-    var number = client.retryKeys.begin(1);
+    var number = retryKeys.begin(1);
     try {
       return client.call(service.publish, message(body, options, number));
     } finally {
-      client.retryKeys.end(number);
+      retryKeys.end(number);
     }
   }
 
@@ -66,7 +68,7 @@ public class Queue<P extends Message, T, H extends Task<T>> {
     if (bodies.isEmpty()) {
       return List.of();
     }
-    var first = client.retryKeys.begin(bodies.size());
+    var first = retryKeys.begin(bodies.size());
     try {
       var messages = new ArrayList<Message>();
       for (var body : bodies) {
@@ -75,14 +77,14 @@ public class Queue<P extends Message, T, H extends Task<T>> {
       var response = client.call(service.publishBatch, service.atomicBatch(messages));
       return response.getResultsList().stream().map(PublishedBatch.Result::getPublished).toList();
     } finally {
-      client.retryKeys.end(first);
+      retryKeys.end(first);
     }
   }
 
   private Message message(P body, PublishOptions options, long number) {
     var completed = options.toBuilder().setClient(client.identity);
     if (options.getIdempotencyKey().isEmpty()) {
-      completed.setIdempotencyKey(client.retryKeys.key(number));
+      completed.setIdempotencyKey(retryKeys.key(number));
     }
     return service.message(body, completed.build());
   }

@@ -48,7 +48,7 @@ public final class QueueException extends RuntimeException {
     return code;
   }
 
-  /** Returns whether the broker may have stored the message, because a response was lost. */
+  /** Returns whether the broker may have stored the message. */
   public boolean maybeStored() {
     return maybeStored;
   }

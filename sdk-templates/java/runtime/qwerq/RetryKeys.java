@@ -5,8 +5,8 @@ import java.util.Base64;
 import java.util.TreeSet;
 
 /**
- * Numbers the publishes of one client, so that the broker stores a repeated one once. The section
- * "Retried publishes" of the protocol's reference defines the keys.
+ * Numbers a client's publishes to one queue, so that the broker stores a repeated one once. The
+ * section "Retried publishes" of the protocol's reference defines the keys.
  */
 final class RetryKeys {
   /** The broker remembers only this many of a client's latest numbers. */
