@@ -223,7 +223,8 @@ impl Checkpoints {
     /// copies. This matters after a crash, when the first checkpoint may cover two generations.
     fn room_beside_running(&self) -> usize {
         let slack = self.fitting_bytes.saturating_mul(SLACK_DIVISOR);
-        (slack / 2).saturating_sub(self.writing)
+        // The checkpoint is throttled until the journal has grown by this minimum.
+        (slack / 2).saturating_sub(self.writing).max(GENERATION_BYTES_MIN / 2)
     }
 }
 
