@@ -2,7 +2,7 @@
 //! count.
 
 use std::hash::{BuildHasher, RandomState};
-use std::io::Write;
+use std::io::{Seek, Write};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -204,12 +204,18 @@ pub async fn run_all<B: Broker>(
     Ok(Round { figures, disk })
 }
 
-/// Appends 20,000 records of 256 B a second to a file in `folder`, and returns how long they wait
-/// to be synced. Like a broker, it syncs all that are due together.
+/// Writes 20,000 records of 256 B a second to a file in `folder`, and returns how long they wait
+/// to be synced. It syncs all that are due together, and overwrites allocated blocks, so that no
+/// sync has to commit the file's size.
 async fn disk_latency(folder: &Path, duration: Duration) -> Result<Figure> {
     const RATE: u32 = 20_000;
-    rustix::fs::sync();
     let mut file = tempfile::tempfile_in(folder)?;
+    for _ in 0..=duration.as_secs() {
+        file.write_all(&vec![0; 256 * RATE as usize])?;
+    }
+    file.rewind()?;
+    rustix::fs::sync();
+
     let (started, mut synced, mut written) = (Instant::now(), Vec::new(), 0);
     while started.elapsed() < duration {
         let count = wait_until_due(started, RATE, written).await?;
