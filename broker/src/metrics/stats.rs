@@ -391,7 +391,7 @@ pub struct Activity {
     pub unmatched_dropped: Occurrences,
     /// Were kept from a group because its filter could not evaluate them.
     pub unevaluated: Occurrences,
-    /// Expired in the current period, which [`Activity::add_expired`] begins.
+    /// Expired in the current period, which `Activity::add_expired` begins.
     pub expired: Occurrences,
     /// The value of `acked` when that period began.
     pub acked_before_expiry: u64,

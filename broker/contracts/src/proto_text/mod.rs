@@ -46,10 +46,10 @@ pub fn print(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
     print_files(descriptor_set, false)
 }
 
-/// Like [`print`], but keeps the comments of declarations.
+/// Like [`print()`], but keeps the comments of declarations.
 ///
 /// # Errors
-/// As [`print`].
+/// As [`print()`].
 pub fn print_with_comments(descriptor_set: &[u8]) -> Result<Vec<SourceFile>, String> {
     print_files(descriptor_set, true)
 }
