@@ -740,11 +740,11 @@ mod tests {
         for writing in [20 * MIB, 40 * MIB] {
             let (map_bytes, disk_bytes) = (u64::MAX, 512 * MIB);
             let mut room = Capacity { map_used: 0, map_bytes, disk_free: 228 * MIB, disk_bytes };
-            checkpoints.writing = writing as usize;
+            checkpoints.writing = usize::try_from(writing).expect("it is small");
             checkpoints.bytes = 0;
             checkpoints.fit_into(&room);
             while !checkpoints.is_behind(false) {
-                checkpoints.bytes += MIB as usize;
+                checkpoints.bytes += 1 << 20;
                 room.disk_free -= MIB;
                 checkpoints.fit_into(&room);
             }
