@@ -198,8 +198,12 @@ mod release {
         // Large messages and those in bulk stay in the journal, which cannot use pages of the store.
         for (bytes, at_once) in [(64 << 10, 16), (900, 1_200)] {
             let mut raw = Raw::hello(broker.address);
-            let taken = fill(&mut raw, bytes, at_once);
-            assert!(taken > 7 * at_once as u64, "only {taken} messages of {bytes} B were taken");
+            // The broker takes messages again before it has freed all of the purged space.
+            let mut taken = 0;
+            until("the disk takes over 7 MiB of messages", || {
+                taken += fill(&mut raw, bytes, at_once);
+                taken > 7 * at_once as u64
+            });
             assert_eq!(raw.info("orders").depth, taken);
 
             run_ok(&broker, &["queue", "purge", "orders", "--yes"]);
