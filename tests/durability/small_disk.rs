@@ -172,7 +172,8 @@ fn a_replay_whose_end_would_free_nothing_stops_no_publisher() {
     run_ok(&broker, &words("group create debug -q events --from beginning"));
     until("a checkpoint ends", || broker.metric("qwerq_checkpoint_seconds_count") > before);
 
-    // The disk is nearly full below 128 MiB, and the newest 4 MiB of a history are never evicted.
+    // This disk counts as nearly full with less than 128 MiB free. Ending the replay would not help,
+    // because the broker always keeps 4 MiB of a history, and this stream has no more.
     disk.fill_leaving(127 * MIB);
     until("the disk is measured", || broker.metric("qwerq_disk_free_bytes") < (128 * MIB) as f64);
     event.items.truncate(1);

@@ -204,9 +204,11 @@ pub async fn run_all<B: Broker>(
     Ok(Round { figures, disk })
 }
 
-/// Writes 20,000 records of 256 B a second to a file in `folder`, and returns how long they wait
-/// to be synced. It syncs all that are due together, and overwrites allocated blocks, so that no
-/// sync has to commit the file's size.
+/// Measures the latency that the disk of `folder` alone would give a broker: the time until a record
+/// of 256 B is synced, at 20,000 records a second.
+///
+/// Records that arrive during a sync share the next one. The file is filled with zeros first, because
+/// syncing a growing file also writes its metadata, which takes longer.
 async fn disk_latency(folder: &Path, duration: Duration) -> Result<Figure> {
     const RATE: u32 = 20_000;
     let mut file = tempfile::tempfile_in(folder)?;

@@ -223,7 +223,8 @@ impl Checkpoints {
     /// copies. This matters after a crash, when the first checkpoint may cover two generations.
     fn room_beside_running(&self) -> usize {
         let slack = self.fitting_bytes.saturating_mul(SLACK_DIVISOR);
-        // The checkpoint is throttled until the journal has grown by this minimum.
+        // A checkpoint runs slowly until the journal has grown by this much. Holding publishes back
+        // any earlier would only make them wait longer.
         (slack / 2).saturating_sub(self.writing).max(GENERATION_BYTES_MIN / 2)
     }
 }
@@ -736,7 +737,8 @@ mod tests {
         let checkpoints = &mut stepped.shard.checkpoints;
         checkpoints.running = true;
 
-        // The reserve is 128 MiB, so a generation has 20 MiB. After a crash there may be two.
+        // The disk has 100 MiB free above its reserve, and a generation may take a fifth of that. A
+        // checkpoint normally copies one generation, but after a crash it may copy two.
         for writing in [20 * MIB, 40 * MIB] {
             let (map_bytes, disk_bytes) = (u64::MAX, 512 * MIB);
             let mut room = Capacity { map_used: 0, map_bytes, disk_free: 228 * MIB, disk_bytes };
