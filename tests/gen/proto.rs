@@ -43,6 +43,14 @@ fn a_service_names_the_fingerprint_that_the_broker_registers() {
 }
 
 #[test]
+fn a_service_says_that_its_contract_has_secret_fields() {
+    let project = shop(&format!("{ORDERS}{OUTPUT}"), "  string card = 2 [debug_redact = true];\n");
+    project.ok(NOBODY, &[]);
+    contains_all(&project.read("out/queues/orders.proto"), &["_secret;\n"]);
+    assert_compiles(&project, "queues/orders.proto");
+}
+
+#[test]
 fn an_output_inside_the_source_folder_is_not_read_as_a_contract() {
     let project = shop(&format!("{ORDERS}{OUTPUT}"), "");
     project.ok(NOBODY, &[]);

@@ -72,6 +72,8 @@ pub(crate) struct QueueCall<'a> {
     pub(crate) queue: String,
     /// The fingerprint in the path, or empty for `c_active`.
     pub(crate) contract: Bytes,
+    /// Whether the path says that the caller's version has secret fields.
+    pub(crate) has_secrets: bool,
 }
 
 impl<'a> QueueCall<'a> {
@@ -79,10 +81,10 @@ impl<'a> QueueCall<'a> {
         call: &'a Call,
         context: &'a RequestContext,
         format: CodecFormat,
-        Package { queue, contract }: Package,
+        Package { queue, contract, has_secrets }: Package,
     ) -> QueueCall<'a> {
         let contract = contract.map(|it| Bytes::copy_from_slice(&it)).unwrap_or_default();
-        QueueCall { call, context, format, queue, contract }
+        QueueCall { call, context, format, queue, contract, has_secrets }
     }
 
     pub(crate) fn is_json(&self) -> bool {

@@ -51,6 +51,9 @@ async fn publish(
     let options = messages.first().and_then(|first| first.options.as_ref());
     let session = call.session(options.map_or("", |options| &options.client));
     session.demand(Opcode::Publish, Right::Publish, &call.queue)?;
+    if call.has_secrets {
+        check_can_mask(call, &session, messages.len())?;
+    }
     let key = IdempotencyKey::of(call.context.headers())?;
     let converter = match call.is_json() {
         true => Some(Box::pin(Converter::new(call, &session, atomic)).await?),
@@ -97,6 +100,22 @@ async fn publish(
         None => results.next().map_or_else(unsent, published),
     };
     Ok(refusals.into_iter().map(result_of).collect())
+}
+
+/// Refuses secret fields that the queue would show. This comes before the JSON is read, because the
+/// record of any other refusal includes the message.
+fn check_can_mask(
+    call: &QueueCall<'_>,
+    session: &LocalSession,
+    messages: usize,
+) -> Result<(), wire::Error> {
+    let checked = session.broker().contracts().check_takes_secrets(&call.queue, &call.contract);
+    if let Err(error) = &checked {
+        let messages = messages as u64;
+        let refusal = Refusal { outcome: Outcome::Refused, error, payload: &[], messages };
+        session.note_refusals(Right::Publish, &call.queue, [refusal]);
+    }
+    checked
 }
 
 /// Converts the JSON of messages to payloads.

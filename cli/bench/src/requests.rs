@@ -107,7 +107,7 @@ pub(crate) async fn run_grpc(launch: &Launch, load: &Load) -> Result<Values, Fai
     let field = |bytes: &[u8]| bytes.to_vec().encode_to_vec();
     let message = field(PAYLOAD);
     let batch = field(&message).repeat(BATCH);
-    let package = Package { queue: QUEUE.to_owned(), contract: None };
+    let package = Package::active(QUEUE);
 
     let mut values = Vec::new();
     for (name, method, request, count) in

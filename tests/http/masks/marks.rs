@@ -9,6 +9,7 @@ use super::scene::{Scene, assert_is_clean, secret};
 use super::{MARKED, UNMARKED, login, one_order};
 use crate::rights::{ADMIN, connected};
 use crate::support::cli::contains_all;
+use crate::support::connect;
 
 /// Returns a contract that marks `code` with `option`, if the value `SECRET` has `mark`.
 fn classified(option: &str, mark: &str) -> String {
@@ -75,4 +76,33 @@ fn a_publisher_with_the_first_mark_of_a_queue_is_refused_until_a_mark_is_registe
     scene.register("orders", MARKED);
     assert_eq!(publish_as(&scene, "orders", MARKED), None);
     assert_is_clean("peek", &scene.run_ok(&scene.viewer, "peek orders"));
+}
+
+#[test]
+fn a_grpc_publisher_with_the_first_mark_is_refused_in_the_same_way() {
+    let scene = Scene::empty();
+    scene.register("orders", UNMARKED);
+    scene.admin("PUT", "/queues/untyped", json!({}));
+    let port = scene.broker.grpc.expect("the port is on");
+    let service = |queue| format!("q_{queue}.c_{}_secret", "07".repeat(32));
+    let publish = |queue, body| connect::call(port, ADMIN, &service(queue), "Publish", &body);
+
+    for queue in ["orders", "untyped", "missing"] {
+        for body in [login(), json!({"new_field": secret("code")})] {
+            let refused = publish(queue, json!({"body": body}));
+            contains_all(refused.text(), &["contract-unknown", "secret fields", "qwer-q apply"]);
+        }
+        let refusals = scene.run_ok(&scene.viewer, &format!("queue refusals {queue} --json"));
+        contains_all(&refusals, &["contract-unknown"]);
+        assert_is_clean("the refusal", &refusals);
+    }
+    assert_eq!(scene.run_ok(&scene.viewer, "peek orders"), "");
+    // A worker with that version is still served.
+    connect::call(port, ADMIN, &service("orders"), "Take", &json!({"waitMs": 0})).ok();
+
+    scene.register("orders", MARKED);
+    publish("orders", json!({"body": login()})).ok();
+    let shown = scene.run_ok(&scene.viewer, "peek orders");
+    contains_all(&shown, &["ada"]);
+    assert_is_clean("peek", &shown);
 }

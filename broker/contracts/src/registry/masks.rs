@@ -42,8 +42,17 @@ impl Registry {
         if !own.is_some_and(|own| own.contract.is_described_with_marks) {
             return Ok(());
         }
-        let contract = self.with_masks(queue);
-        if contract.is_some_and(|it| it.active().is_some_and(|active| active.contract.has_masks()))
+        self.check_takes_secrets(queue, declared)
+    }
+
+    /// Like [`Registry::check_can_mask`], for a client that is known to have secret fields.
+    ///
+    /// # Errors
+    /// `contract-unknown`.
+    pub fn check_takes_secrets(&self, queue: &str, declared: &[u8]) -> Result<(), wire::Error> {
+        if let Some(contract) = self.with_masks(queue)
+            && let Some(version) = contract.by_fingerprint(declared).or(contract.active())
+            && version.contract.has_masks()
         {
             return Ok(());
         }

@@ -21,13 +21,25 @@ pub struct Package {
     pub queue: String,
     /// The fingerprint, or `None` for whichever version is active.
     pub contract: Option<Fingerprint>,
+    /// Whether the version's messages have fields with `debug_redact`. A broker that does not know
+    /// the version has no other way to tell.
+    pub has_secrets: bool,
 }
+
+/// The end of the package of a version with secret fields.
+const SECRET_SUFFIX: &str = "_secret";
 
 /// The characters of a queue's name that an identifier lacks, and the escape character itself. Each
 /// is written as `_` and its partner.
 const ESCAPES: [(char, char); 3] = [('_', '_'), ('.', '0'), ('-', '1')];
 
 impl Package {
+    /// Returns the package for whichever version of `queue` is active.
+    #[must_use]
+    pub fn active(queue: &str) -> Package {
+        Package { queue: queue.to_owned(), contract: None, has_secrets: false }
+    }
+
     /// Parses the package at the start of a full name, whose parts `separator` joins. Also returns
     /// the rest of the name.
     #[must_use]
@@ -36,12 +48,16 @@ impl Package {
         let ("qwerq", queue, version) = (parts.next()?, parts.next()?, parts.next()?) else {
             return None;
         };
+        let (version, has_secrets) = match version.strip_suffix(SECRET_SUFFIX) {
+            Some(version) => (version, true),
+            None => (version, false),
+        };
         let contract = match version.strip_prefix("c_")? {
             "active" => None,
             digits => Some(hex::FromHex::from_hex(digits).ok()?),
         };
         let queue = unescape(queue.strip_prefix("q_")?)?;
-        Some((Package { queue, contract }, parts.next()?))
+        Some((Package { queue, contract, has_secrets }, parts.next()?))
     }
 }
 
@@ -69,9 +85,13 @@ impl fmt::Display for Package {
             }
         }
         match self.contract {
-            Some(fingerprint) => write!(f, ".c_{}", hex::encode(fingerprint)),
-            None => f.write_str(".c_active"),
+            Some(fingerprint) => write!(f, ".c_{}", hex::encode(fingerprint))?,
+            None => f.write_str(".c_active")?,
         }
+        if self.has_secrets {
+            f.write_str(SECRET_SUFFIX)?;
+        }
+        Ok(())
     }
 }
 
@@ -120,12 +140,17 @@ mod tests {
 
     #[test]
     fn a_package_names_its_queue_and_version_without_ambiguity() {
-        for (queue, contract) in [("a.b", None), ("a_0b", None), ("-_.1", Some([0xab; 32]))] {
-            let package = Package { queue: queue.to_owned(), contract };
+        for (queue, contract, has_secrets) in [
+            ("a.b", None, false),
+            ("a_0b", None, false),
+            ("-_.1", Some([0xab; 32]), false),
+            ("a_secret", Some([0xab; 32]), true),
+        ] {
+            let package = Package { queue: queue.to_owned(), contract, has_secrets };
             let method = format!("{package}.Any/Take");
             assert_eq!(Package::split(&method, '.'), Some((package, "Any/Take")));
         }
-        let package = Package { queue: "jobs.mail-v_2".to_owned(), contract: None };
+        let package = Package::active("jobs.mail-v_2");
         assert_eq!(package.to_string(), "qwerq.q_jobs_0mail_1v__2.c_active");
 
         for name in ["qwerq.rpc.v1.Leases", "qwerq.q_a_.c_active.A", "qwerq.q_a.c_ab.A"] {

@@ -90,7 +90,7 @@ async fn services(call: &Call) -> Services {
     let mut services = vec![Service { name: health::SERVICE.to_owned() }];
     for queue in broker.queue_names(call.caller(), QueueNames::default()).await {
         if broker.contracts().get(&queue).is_some_and(|contract| contract.active().is_some()) {
-            let package = Package { queue: queue.to_string(), contract: None };
+            let package = Package::active(&queue);
             services.push(Service { name: format!("{package}.{}", files::SERVICE_NAME) });
         }
     }

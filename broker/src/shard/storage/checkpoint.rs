@@ -223,8 +223,8 @@ impl Checkpoints {
     /// copies. This matters after a crash, when the first checkpoint may cover two generations.
     fn room_beside_running(&self) -> usize {
         let slack = self.fitting_bytes.saturating_mul(SLACK_DIVISOR);
-        // A checkpoint runs slowly until the journal has grown by this much. Holding publishes back
-        // any earlier would only make them wait longer.
+        // A checkpoint runs slowly until the journal has grown by at least this much. Holding
+        // publishes back any earlier would only make them wait longer.
         (slack / 2).saturating_sub(self.writing).max(GENERATION_BYTES_MIN / 2)
     }
 }

@@ -22,7 +22,11 @@ pub(super) fn file(
     options: &LanguageOptions<'_>,
 ) -> Result<OutputFile, Diagnostic> {
     let queue = contract.queue.clone();
-    let package = Package { queue: queue.clone(), contract: contract.known_fingerprint().copied() };
+    let package = Package {
+        queue: queue.clone(),
+        contract: contract.known_fingerprint().copied(),
+        has_secrets: contract.publishes_secrets(),
+    };
     let package = package.to_string();
     if package.len() > PACKAGE_BYTES_MAX {
         let error = Diagnostic::error(format!("the name of queue {queue} is too long for protoc"));
