@@ -9,7 +9,7 @@ use qwerq_contracts::registry::QueueContract;
 use qwerq_core::SessionId;
 use qwerq_proto::{Excerpt, Opcode, wire};
 use qwerq_storage::journal::{JournalError, Spare, Synced};
-use qwerq_storage::store::{Checkpoint, Checkpointed, StoreError};
+use qwerq_storage::store::Checkpoint;
 use tokio::sync::oneshot;
 
 use super::change::{ChangeRequest, Review};
@@ -233,8 +233,8 @@ pub enum Command {
     Spare(Result<Spare<<DiskFiles as Files>::File>, JournalError>),
     /// Everything appended so far has been synced, so the checkpoint, if any, can be written.
     Synced(Result<Synced, JournalError>, Option<Box<Checkpoint>>),
-    /// A checkpoint has ended.
-    Checkpointed(Result<Checkpointed, StoreError>),
+    /// A checkpoint has ended, possibly one of the shard that this one has replaced.
+    Checkpointed,
     /// The thread for expensive filters has evaluated a message of this queue.
     FilterEvaluated(qwerq_core::QueueId),
     /// These stored messages of a queue can be read without waiting for the disk.
@@ -282,7 +282,7 @@ impl Command {
             | Command::Spare(_)
             | Command::Synced(..)
             | Command::FilterEvaluated(_)
-            | Command::Checkpointed(_)
+            | Command::Checkpointed
             | Command::Prefetched(..)
             | Command::Committed
             | Command::Drain(_)

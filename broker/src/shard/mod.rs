@@ -397,7 +397,7 @@ impl Shard {
             }
             Command::Synced(outcome, checkpoint) => self.synced(outcome?, checkpoint),
             Command::FilterEvaluated(queue) => self.leader.dispatch.payloads_ready(queue),
-            Command::Checkpointed(outcome) => self.checkpointed(outcome?)?,
+            Command::Checkpointed => self.checkpointed()?,
             Command::Prefetched(queue, done) => {
                 self.payloads.prefetched(queue, done);
                 self.leader.dispatch.payloads_ready(queue);

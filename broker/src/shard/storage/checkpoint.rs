@@ -7,6 +7,7 @@
 //! generation.
 
 use std::collections::BTreeSet;
+use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 
 use qwerq_core::QueueId;
@@ -14,7 +15,7 @@ use qwerq_storage::journal::{Journal, Synced, Syncer};
 use qwerq_storage::sizes::GENERATION_BYTES_MIN;
 use qwerq_storage::store::{
     Applied, Capacity, Checkpoint, Checkpointed, Checkpointer, MessageKey, MessageRange, Shortage,
-    SparseSegments, Write,
+    SparseSegments, StoreError, Write,
 };
 
 use crate::config::Durability;
@@ -53,6 +54,10 @@ const BULK_BATCH_BYTES: usize = 256 << 10;
 
 pub(in crate::shard) struct Checkpoints {
     checkpointer: Checkpointer,
+    /// The outcomes do not travel with the commands, because a node that restarts from a snapshot
+    /// keeps those, and its old shard may have left a checkpoint unfinished.
+    outcomes: Receiver<Result<Checkpointed, StoreError>>,
+    to_outcomes: Sender<Result<Checkpointed, StoreError>>,
     /// [`GENERATION_AGE`], or less in tests.
     age: Duration,
     /// The journal bytes of the current generation.
@@ -103,8 +108,11 @@ impl Checkpoints {
         bytes_max: usize,
     ) -> Checkpoints {
         let now = runtime::now();
+        let (to_outcomes, outcomes) = mpsc::channel();
         Checkpoints {
             checkpointer,
+            outcomes,
+            to_outcomes,
             age: GENERATION_AGE,
             bytes,
             batches: 0,
@@ -491,13 +499,20 @@ impl Shard {
 
     fn submit(&mut self, checkpoint: Checkpoint) {
         let to_shard = self.deps.to_shard.clone();
-        let done = Box::new(move |outcome| drop(to_shard.send(Command::Checkpointed(outcome))));
+        let to_outcomes = self.checkpoints.to_outcomes.clone();
+        let done = Box::new(move |outcome| {
+            drop(to_outcomes.send(outcome));
+            drop(to_shard.send(Command::Checkpointed));
+        });
         if self.checkpoints.checkpointer.submit(checkpoint, done).is_err() {
             unreachable!("one checkpoint runs at a time");
         }
     }
 
-    pub(in crate::shard) fn checkpointed(&mut self, mut done: Checkpointed) -> Result<(), Fault> {
+    /// Takes the outcome of the running checkpoint, if it has ended.
+    pub(in crate::shard) fn checkpointed(&mut self) -> Result<(), Fault> {
+        let Ok(outcome) = self.checkpoints.outcomes.try_recv() else { return Ok(()) };
+        let mut done = outcome?;
         self.deps.metrics.checkpoint_us.observe_duration(done.duration);
         tracing::debug!(messages = done.messages, bytes = done.bytes, commits = done.commits, ?done.duration, "checkpoint");
         self.checkpoints.running = false;
@@ -777,7 +792,13 @@ mod tests {
             "some wait for the checkpoint"
         );
 
-        stepped.send(Command::Checkpointed(Ok(Checkpointed::default())));
+        // The checkpoint of a shard that a snapshot has replaced does not count.
+        stepped.send(Command::Checkpointed);
+        stepped.turn();
+        assert!(stepped.shard.leader.waiting.has(Reason::Checkpoint), "they still wait");
+
+        stepped.shard.checkpoints.to_outcomes.send(Ok(Checkpointed::default())).unwrap();
+        stepped.send(Command::Checkpointed);
         while stepped.turn() {}
         let answers = stepped.frames().await;
         assert!(
