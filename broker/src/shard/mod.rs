@@ -135,7 +135,7 @@ pub struct Shard {
     stopping: bool,
     /// The replication state, or `None` on a single broker.
     in_cluster: Option<Box<InCluster>>,
-    /// Whether a snapshot from the cluster is about to replace the data files.
+    /// Whether a new shard follows this one, once a snapshot has replaced the data files.
     replaced: bool,
 }
 
@@ -405,7 +405,10 @@ impl Shard {
             }
             Command::Committed => self.take_replicated_in_turn()?,
             Command::Drain(waiter) => self.drain_for_shutdown(waiter),
-            Command::Stop => self.stopping = true,
+            Command::Stop => {
+                self.stopping = true;
+                self.replaced = false;
+            }
         }
         Ok(())
     }

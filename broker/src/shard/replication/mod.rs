@@ -209,8 +209,9 @@ impl Shard {
             None => Ok(()),
             Some(Interruption::Failed) => Err(Fault::Cluster),
             Some(Interruption::Replaced) => {
+                // A shard that was asked to stop has no successor. The next start replaces the files.
+                self.replaced |= !self.stopping;
                 self.stopping = true;
-                self.replaced = true;
                 Ok(())
             }
         }
