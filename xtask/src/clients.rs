@@ -114,9 +114,12 @@ fn node_test(selection: &Selection) -> Step {
 /// `-race`, because most of these tests are about concurrency. `-v` prints the line for each test
 /// that is counted. `cargo xtask check` runs `go vet`, which here would analyse every dependency
 /// again.
+///
+/// The tests run alone. They open hundreds of ports, and take the next connection to each for their
+/// own client's, while other tests' clients keep dialling ports that have been freed.
 fn go_test(name: &str, excluded: &[&str]) -> Step {
     let skipped = format!("^({})$", excluded.join("|"));
-    Step::new(name, "go", &["test", "-race", "-v", "-vet=off", "-skip", &skipped, "./..."])
+    Step::new(name, "go", &["test", "-race", "-v", "-vet=off", "-skip", &skipped, "./..."]).serial()
 }
 
 fn pytest(selection: &Selection) -> Step {

@@ -67,6 +67,7 @@ pub(crate) struct Step {
     /// Why the step cannot run although its tool may be installed.
     blocker: Option<String>,
     is_background: bool,
+    is_serial: bool,
 }
 
 impl Step {
@@ -87,6 +88,16 @@ impl Step {
         self.is_background
     }
 
+    /// Makes the step wait until the others of its pool have ended, and then run alone.
+    pub(crate) fn serial(self) -> Step {
+        Step { is_serial: true, ..self }
+    }
+
+    /// Returns whether the step was made by [`Step::serial`].
+    pub(crate) fn is_serial(&self) -> bool {
+        self.is_serial
+    }
+
     fn of(name: &str, mut command: Command, arguments: &[&str]) -> Step {
         command.args(arguments).current_dir(root()).stdin(Stdio::null());
         Step {
@@ -95,6 +106,7 @@ impl Step {
             command,
             blocker: None,
             is_background: false,
+            is_serial: false,
         }
     }
 

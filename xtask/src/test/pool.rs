@@ -12,8 +12,9 @@ use crate::step::{Ran, Step};
 const STEPS_PER_CORE: usize = 2;
 
 /// Runs the steps, and reports each when it ends. [Background](Step::background) steps have their
-/// own workers, one per core.
+/// own workers, one per core. [Serial](Step::serial) steps follow at the end.
 pub(super) fn run(steps: Vec<Step>, report: &mut Report) {
+    let (serial, steps): (Vec<Step>, Vec<Step>) = steps.into_iter().partition(Step::is_serial);
     let (background, foreground): (Vec<Step>, Vec<Step>) =
         steps.into_iter().partition(Step::is_background);
     let background = Mutex::new(background.into_iter());
@@ -34,6 +35,9 @@ pub(super) fn run(steps: Vec<Step>, report: &mut Report) {
             report.add(ran);
         }
     });
+    for step in serial {
+        report.add(step.run_tests());
+    }
 }
 
 /// Runs steps until none is waiting.
