@@ -115,8 +115,8 @@ fn node_test(selection: &Selection) -> Step {
 /// that is counted. `cargo xtask check` runs `go vet`, which here would analyse every dependency
 /// again.
 ///
-/// The tests run alone. They open hundreds of ports, and take the next connection to each for their
-/// own client's, while other tests' clients keep dialling ports that have been freed.
+/// The tests run alone, because their scripted brokers accept whichever connection comes next. A
+/// client of another suite may still be dialling a closed port that one of them has since reused.
 fn go_test(name: &str, excluded: &[&str]) -> Step {
     let skipped = format!("^({})$", excluded.join("|"));
     Step::new(name, "go", &["test", "-race", "-v", "-vet=off", "-skip", &skipped, "./..."]).serial()

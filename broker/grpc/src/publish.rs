@@ -102,8 +102,10 @@ async fn publish(
     Ok(refusals.into_iter().map(result_of).collect())
 }
 
-/// Refuses secret fields that the queue would show. This comes before the JSON is read, because the
-/// record of any other refusal includes the message.
+/// Refuses a publish whose secret fields the queue would show unmasked.
+///
+/// Call it before converting JSON. If that conversion failed first, `qwer-q queue refusals` would
+/// show the message, including its secrets.
 fn check_can_mask(
     call: &QueueCall<'_>,
     session: &LocalSession,

@@ -342,7 +342,8 @@ impl Node {
     /// Finishes interrupted work in the directories. Returns the hard state, or `None` if the node
     /// must bootstrap a cluster.
     pub(crate) fn prepare(&self) -> Result<Option<HardState>, MemberError> {
-        // After a restart, the old log must close its segments, or deleting them frees no space.
+        // When the node restarts for a snapshot, the view still holds the old Raft log, which keeps
+        // the journal's files open. Drop it first, because deleting an open file frees no space.
         *self.view.lock() = None;
         data_dir::settle(&self.data_dir, &self.files)?;
         let found = HardState::load(&self.files)?;

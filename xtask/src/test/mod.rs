@@ -255,21 +255,13 @@ fn run_load_tests(tests: &[&Test], report: &mut Report) -> Result<()> {
     }
     let release = report.time("release build", release::build_for_tests)?;
 
-    let mut parallel = Vec::new();
-    let mut serial = Vec::new();
+    let mut steps = Vec::new();
     for test in tests {
-        let steps = steps_of(test, Some(&release));
-        if Mode::of(test) == Mode::Serial {
-            serial.extend(steps);
-        } else {
-            parallel.extend(steps);
+        for step in steps_of(test, Some(&release)) {
+            steps.push(if Mode::of(test) == Mode::Serial { step.serial() } else { step });
         }
     }
-
-    pool::run(parallel, report);
-    for step in serial {
-        report.add(step.run_tests());
-    }
+    pool::run(steps, report);
     Ok(())
 }
 

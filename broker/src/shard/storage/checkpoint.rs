@@ -54,8 +54,9 @@ const BULK_BATCH_BYTES: usize = 256 << 10;
 
 pub(in crate::shard) struct Checkpoints {
     checkpointer: Checkpointer,
-    /// The outcomes do not travel with the commands, because a node that restarts from a snapshot
-    /// keeps those, and its old shard may have left a checkpoint unfinished.
+    /// The outcomes of this shard's checkpoints. They have a channel of their own, because a node
+    /// that installs a snapshot starts a new shard on the old command channel, and that shard must
+    /// not take the old one's last checkpoint for its own.
     outcomes: Receiver<Result<Checkpointed, StoreError>>,
     to_outcomes: Sender<Result<Checkpointed, StoreError>>,
     /// [`GENERATION_AGE`], or less in tests.
@@ -231,8 +232,8 @@ impl Checkpoints {
     /// copies. This matters after a crash, when the first checkpoint may cover two generations.
     fn room_beside_running(&self) -> usize {
         let slack = self.fitting_bytes.saturating_mul(SLACK_DIVISOR);
-        // A checkpoint runs slowly until the journal has grown by at least this much. Holding
-        // publishes back any earlier would only make them wait longer.
+        // A checkpoint is throttled until new publishes have added at least half of the smallest
+        // generation. Blocking them before that would keep it slow, and prolong their wait.
         (slack / 2).saturating_sub(self.writing).max(GENERATION_BYTES_MIN / 2)
     }
 }
